@@ -2,9 +2,11 @@
 
 import re
 from collections.abc import Mapping
+from functools import partial
 from pathlib import PurePath
 from typing import Any
 
+from shoal.node.config.advertised import choose_as_consul, keep_advertised
 from shoal.node.config.consul.access import translate_access
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.consul.keys import NO_COUNTERPART, TOP_LEVEL
@@ -31,6 +33,7 @@ _SAME_VALUE = {
     "dns_config.a_record_limit": "dns_a_record_limit",
     "dns_config.enable_truncate": "dns_truncate",
 }
+_WILDCARD_VERSIONS = {"0.0.0.0": 4, "::": 6, "[::]": 6}
 _PLAIN_ADDRESS = re.compile(r"(?:[\w.-]+/)?[\w.:\[\]-]+")
 """Anything else in a list of seeds may contain a credential, and is never quoted."""
 
@@ -91,9 +94,24 @@ def _translate_gossip(values: Mapping[str, Any], result: Translation) -> None:
         result.notes.append(f"{source}: `bind` was set to loopback. Change it to an IP address or interface name.")
     if "advertise_addr" in values:
         _set_host("advertise_addr", "advertise", values["advertise_addr"], port, result)
+        if "advertise" not in result.settings:
+            result.notes.append("advertise_addr: set `advertise`, or the node may advertise another address.")
+    else:
+        _advertise_bind_addr(values, port, result)
     for key in ("start_join", "retry_join"):
         for number, seed in enumerate(values.get(key, ()), 1):
             _add_seed(f"{key}: entry {number}", seed, port, result)
+
+
+def _advertise_bind_addr(values: Mapping[str, Any], port: int, result: Translation) -> None:
+    """Consul derives its address from `bind_addr`, even if `serf_lan` makes it listen elsewhere."""
+    text = values.get("bind_addr", "0.0.0.0")
+    if version := _WILDCARD_VERSIONS.get(text.strip()):
+        keep_advertised(result, "bind_addr", "Consul", partial(choose_as_consul, version), port)
+    elif values.get("serf_lan", text) != text:
+        _set_host("bind_addr", "advertise", text, port, result)
+    if values.get("serf_lan", text) not in (text, *_WILDCARD_VERSIONS):
+        result.notes.append("serf_lan: the node listens only there. Check that its advertised address leads to it.")
 
 
 def _set_host(source: str, key: str, text: str, port: int, result: Translation) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from shoal.node.config.serf import NO_COUNTERPART
 from shoal.node.storage.key_file import write_key_file
+from tests.shoal.cli.fake_host import fake_host
 
 SECRET = "c2VjcmV0LXNlY3JldC0xNg=="
 
@@ -17,6 +18,7 @@ SECRET = "c2VjcmV0LXNlY3JldC0xNg=="
 def convert(run, tmp_path, monkeypatch):
     """Return a function that imports Serf files, checks the TOML, and returns its settings and the command's result."""
     monkeypatch.chdir(tmp_path)
+    fake_host(monkeypatch, tmp_path / "routes")
 
     def convert_files(*contents):
         for number, content in enumerate(contents):

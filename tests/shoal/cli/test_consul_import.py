@@ -11,6 +11,7 @@ import pytest
 
 from shoal.node.config.consul.keys import BLOCKS, NO_COUNTERPART, TRANSLATED
 from shoal.node.config.load import load
+from tests.shoal.cli.fake_host import fake_host
 from tests.support.certificate import Authority
 
 SECRET = "correct-horse-battery"
@@ -62,6 +63,7 @@ checks { name = "disk", args = ["true"], interval = "1m" }
 @pytest.fixture(autouse=True)
 def empty_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    fake_host(monkeypatch, tmp_path / "routes")
 
 
 @pytest.fixture

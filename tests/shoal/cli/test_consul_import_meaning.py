@@ -2,9 +2,8 @@
 
 import json
 import tomllib
-from ipaddress import ip_interface
 from pathlib import Path
-from socket import AF_INET, AF_INET6
+from socket import AF_INET
 from types import SimpleNamespace
 
 import psutil
@@ -12,9 +11,9 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from shoal.node.config.consul import host_addresses
 from shoal.node.config.consul.sockaddr import expand, find_interface
 from shoal.node.config.load import load
+from tests.shoal.cli.fake_host import fake_host
 
 INTERFACES = {
     "lo": "127.0.0.1/8 ::1/128",
@@ -63,18 +62,7 @@ def empty_directory(tmp_path, monkeypatch):
 
 @pytest.fixture
 def host(monkeypatch):
-    def entry(text):
-        one = ip_interface(text)
-        return SimpleNamespace(
-            family=AF_INET6 if ":" in text else AF_INET, address=str(one.ip), netmask=str(one.netmask)
-        )
-
-    flags = dict.fromkeys(INTERFACES, "up") | {"lo": "up,loopback", "off0": ""}
-    addresses = {name: list(map(entry, texts.split())) for name, texts in INTERFACES.items()}
-    monkeypatch.setattr("psutil.net_if_addrs", lambda: addresses)
-    monkeypatch.setattr("psutil.net_if_stats", lambda: {name: SimpleNamespace(flags=flags[name]) for name in flags})
-    monkeypatch.setattr(host_addresses, "ROUTES", Path("routes"))
-    Path("routes").write_text(ROUTES)
+    fake_host(monkeypatch, Path("routes"), INTERFACES, ROUTES)
 
 
 @pytest.mark.parametrize("template", CONSULS_RESULTS)
@@ -225,3 +213,44 @@ def test_import_says_why_the_check_would_fail(run, consul):
     assert tomllib.loads(imported.stdout)
     assert checked.exit_code == 2
     assert " ".join(checked.stderr.split()[-4:]) in " ".join(imported.stderr.split())
+
+
+PUBLIC_AND_PRIVATE = {"lo": "127.0.0.1/8", "eth0": "8.0.0.1/24 2600::1/64", "eth1": "10.0.0.5/8", "off0": "10.9.0.1/16"}
+
+
+def import_advertised(run, name, settings):
+    Path(name).write_text(json.dumps(settings))
+    imported = run("config", "import", name)
+    Path("shoal.toml").write_text(imported.stdout)
+    advertise = load({"config": "shoal.toml"}, {}).config.advertise
+    return advertise and str(advertise), imported.stderr
+
+
+@pytest.mark.parametrize(
+    ("interfaces", "name", "settings", "expected"),
+    [
+        (PUBLIC_AND_PRIVATE, "consul.json", {}, "10.0.0.5:8301"),
+        (PUBLIC_AND_PRIVATE, "consul.json", {"bind_addr": "0.0.0.0", "ports": {"serf_lan": 9}}, "10.0.0.5:9"),
+        (PUBLIC_AND_PRIVATE, "consul.json", {"bind_addr": "[::]"}, "[2600::1]:8301"),
+        (PUBLIC_AND_PRIVATE, "consul.json", {"bind_addr": "10.0.0.5", "serf_lan": "0.0.0.0"}, "10.0.0.5:8301"),
+        (PUBLIC_AND_PRIVATE, "consul.json", {"advertise_addr": "8.0.0.1"}, "8.0.0.1:8301"),
+        (PUBLIC_AND_PRIVATE, "serf.json", {}, "10.0.0.5:7946"),
+        ({"eth0": "8.0.0.1/24 100.64.0.5/16"}, "consul.json", {}, "100.64.0.5:8301"),
+        ({"eth1": "10.0.0.5/8"}, "consul.json", {}, "10.0.0.5:8301"),
+        ({"eth0": "10.0.0.5/8"}, "consul.json", {}, None),
+    ],
+)
+def test_host_keeps_its_advertised_address(run, monkeypatch, interfaces, name, settings, expected):
+    fake_host(monkeypatch, Path("routes"), interfaces)
+    assert import_advertised(run, name, {"node_name": "n1"} | settings)[0] == expected
+
+
+@pytest.mark.parametrize(
+    ("interfaces", "name"),
+    [(INTERFACES, "consul.json"), ({"eth0": "8.0.0.1/24"}, "consul.json"), ({"eth0": "8.0.0.1/24"}, "serf.json")],
+)
+def test_import_says_when_it_cannot_tell_the_address(run, monkeypatch, interfaces, name):
+    fake_host(monkeypatch, Path("routes"), interfaces)
+    advertised, notes = import_advertised(run, name, {"node_name": "n1"})
+    assert advertised is None
+    assert "cannot tell" in notes
