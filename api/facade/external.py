@@ -5,6 +5,7 @@ run: each keeps the status that it was registered with.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from shoal.api.facade.agent_service import authorize_service
@@ -15,7 +16,7 @@ from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.service import NoSuchService, Service, name_service
-from shoal.protocol.error import InvalidRequest
+from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.facts.vivaldi import DIMENSIONS, Coordinate
 
 
@@ -50,6 +51,7 @@ class ExternalNodes:
         bodies: dict[ExternalKey, bytes] = {}
         if replace_node or not self._entries.body(node_key):
             bodies[node_key] = node.checked().encode()
+            self._authorize_move(node_key, node)
         if service is not None:
             service = name_service(service)
             requested = bodies | {_key(node_key, Part.SERVICE, service.id): service.encode()}
@@ -68,6 +70,17 @@ class ExternalNodes:
         if is_new:
             id = service.id if service else ", ".join(check.id for check in checks)
             self._record("register", node.name, node.datacenter, id)
+
+    def _authorize_move(self, key: ExternalKey, node: ExternalNode) -> None:
+        """Treat a new address as a change to each of the node's services, because lookups of them return it."""
+        with suppress(MalformedMessage):  # the node is not listed, but its services may remain
+            stored = ExternalNode.decode(self._entries.body(key))
+            if (stored.address, stored.tagged_addresses) == (node.address, node.tagged_addresses):
+                return
+        for entry in self._entries.registered_keys(key):
+            if entry.part is Part.SERVICE:
+                with suppress(MalformedMessage):  # no release lists it
+                    authorize_service(entry.id, Service.decode(entry.id, self._entries.body(entry)).name)
 
     async def deregister(self, node: str, datacenter: str = "", *, service_id: str = "", check_id: str = "") -> bool:
         """Remove a service with its checks, a check, or the whole node; False if it does not exist.

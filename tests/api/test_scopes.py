@@ -191,6 +191,31 @@ async def test_monitor_repeats_the_registration_of_an_external_service_with_the_
     assert [response.status for response in responses] == [200, 200, 403, 403]
 
 
+@pytest.mark.parametrize(
+    ("change", "status"),
+    [
+        ({"Address": "192.0.2.2"}, 403),
+        ({"Address": "192.0.2.2", "Node": "X", "Service": {"Service": "web"}}, 403),
+        ({"Address": "192.0.2.2", "Check": {"Name": "up"}}, 403),
+        ({"TaggedAddresses": {"wan": "192.0.2.2"}}, 403),
+        ({"Address": "192.0.2.2", "SkipNodeUpdate": True}, 200),
+        ({"NodeMeta": {"rack": "a"}, "Service": {"Service": "web"}}, 200),
+    ],
+)
+async def test_only_an_admin_moves_an_external_node_that_offers_the_reserved_service(change, status):
+    view = MemoryNode(1)
+
+    async def register(fields, token):
+        body = {"Node": "x", "Address": "192.0.2.1"} | fields
+        return (await fetch_consul(view, "PUT", "/v1/catalog/register", body, token, acl=True)).status
+
+    await register({"Service": {"Service": "Shoal", "Port": 1}}, ADMIN)
+    assert await register(change, WRITER) == status
+    listed = await fetch_consul(view, "GET", "/v1/catalog/service/shoal", None, ADMIN, acl=True)
+    assert [one["Address"] for one in listed.json] == ["192.0.2.1"]
+    assert await register(change, ADMIN) == 200
+
+
 @pytest.mark.parametrize(("acl", "status"), [(True, 403), (False, 200)])
 async def test_target_is_reserved_even_if_the_agent_offers_none(acl, status):
     body = {"id": "shoal-metrics", "name": "shoal", "port": 1}
