@@ -14,6 +14,7 @@ clients only, so local commands keep working and nothing falls back to cleartext
 import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from math import inf
 from pathlib import Path
 from typing import Final
 
@@ -32,7 +33,7 @@ from shoal.node.storage.file_access import explain_exposure, explain_owner
 from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
 from shoal.node.tls.authority import NO_SIGNER
 from shoal.node.tls.request import LISTENERS_MAX, QUERY_NAME, decode_response, encode_request, is_certifiable
-from shoal.node.tls.signer import Signer, is_signer, subject_of
+from shoal.node.tls.signer import Signer, is_signer, owns_dns_name, subject_of
 from shoal.node.tls.x509 import LOOPBACK_HOSTS, HostCertificate, HostKey, may_sign, read_authority, signable_names
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
@@ -95,7 +96,9 @@ class Renewal:
         self.failing_since = 0.0
         self.offered_host = ""
         self._listeners: list[Address] = []
-        self._complete_at = trio.current_time()
+        self._asked_at = -inf
+        """When the signers last had the proof that they need for a complete certificate."""
+        self._lacks_name_since = trio.current_time()
         self._logged_failure = ""
         self._authority = read_authority(ca_certificate)
         self._signer = signer
@@ -131,7 +134,22 @@ class Renewal:
         """Whether the certificate should be replaced."""
         if self._is_outdated or self.lacks_offered_host:
             return True
-        return trio.current_time() >= self._complete_at and bool(self._missing_from(self.current))
+        may_ask_again = trio.current_time() >= self._asked_at + self._incomplete_retry_s
+        return may_ask_again and bool(self._missing_from(self.current))
+
+    @property
+    def _incomplete_retry_s(self) -> float:
+        """Ask soon for a name that has become free, and back off, since signers may learn of that later."""
+        if not self._lacks_free_name:
+            return INCOMPLETE_RETRY_S
+        lacking_s = trio.current_time() - self._lacks_name_since
+        return min(CHECK_INTERVAL_S + lacking_s / 2, INCOMPLETE_RETRY_S)
+
+    @property
+    def _lacks_free_name(self) -> bool:
+        """Whether the certificate lacks a DNS name that resolves to this host."""
+        owns_name = owns_dns_name(self._engine.membership, self._engine.own_member)
+        return owns_name and bool(self._missing_names(self.current))
 
     @property
     def _is_outdated(self) -> bool:
@@ -163,9 +181,12 @@ class Renewal:
 
     def _missing_from(self, certificate: HostCertificate) -> set[str]:
         """Return this host's addresses and DNS names that a certificate lacks."""
-        names = signable_names(self._authority, subject_of(self._engine.own_member), DEFAULT_DOMAINS)
         hosts = {one.host for one in self._listeners if not certificate.has_address(one.host)}
-        return hosts | {name for name in names if not certificate.has_name(name)}
+        return hosts | self._missing_names(certificate)
+
+    def _missing_names(self, certificate: HostCertificate) -> set[str]:
+        names = signable_names(self._authority, subject_of(self._engine.own_member), DEFAULT_DOMAINS)
+        return {name for name in names if not certificate.has_name(name)}
 
     @property
     def expires_at(self) -> float:
@@ -216,6 +237,8 @@ class Renewal:
         while True:
             if self.is_due:
                 await self._renew_until_done()
+            if not self._lacks_free_name:
+                self._lacks_name_since = trio.current_time()
             await sleep_until_due(CHECK_INTERVAL_S)
 
     def _on_member_event(self, change: Change) -> None:
@@ -261,7 +284,7 @@ class Renewal:
             await self._install_if_better(self._check(key, self._signer.issue_own(key.public, hosts)))
         else:
             await self._ask_signers()
-        self._complete_at = trio.current_time() + (INCOMPLETE_RETRY_S if had_proof else 0)
+        self._asked_at = trio.current_time() if had_proof else -inf
         if had_proof and self.lacks_offered_host:
             raise InvalidRequest(f"no signer has confirmed that this host serves HTTPS at {self.offered_host}")
         if had_proof and (missing := self._missing_from(self.current)):

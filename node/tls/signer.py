@@ -22,7 +22,9 @@ from shoal.node.runtime.host import wall_time
 from shoal.node.tls.request import QUERY_NAME, decode_request, encode_response
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.values.delivery import QueryReceived
 from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
 
@@ -41,6 +43,16 @@ _log = logging.getLogger("shoal.tls")
 def is_signer(member: Member) -> bool:
     """Return whether a member has announced that it has the CA's key."""
     return bool(member.record.capabilities & SIGNS_CERTIFICATES)
+
+
+def owns_dns_name(membership: Membership, member: Member) -> bool:
+    """Return whether a member's name resolves to it, and not to a namesake, which may have failed."""
+    name = member.record.name
+    owner = membership.names.find_in_any_case(name, membership.get)
+    if owner is None or owner.id != member.id:
+        return False
+    resolved = membership.find_in_any_case(name.lower())
+    return resolved is None or resolved.status is not Status.FAILED
 
 
 def subject_of(member: Member) -> "Subject":
@@ -126,9 +138,7 @@ class Signer:
         await self._check_address(member)
         hosts = await confirm_listeners(listeners, subject, self._require_issuer())
         self._find_asker(query)  # it may have been revoked during the handshake
-        owner = self._membership.names.find_in_any_case(subject.name, self._membership.get)
-        owns_name = owner is not None and owner.id == member.id
-        domains = self._domains if owns_name else ()
+        domains = self._domains if owns_dns_name(self._membership, member) else ()
         certificate = self._require_issuer().issue(public_key, subject, domains, wall_time(), hosts)
         _log.info("issued a certificate to %s at %s", self._membership.shown_name(member), subject.host)
         return certificate

@@ -196,6 +196,24 @@ def test_a_namesake_does_not_get_the_owners_dns_names(tmp_path):
     run(script, tmp_path)
 
 
+@pytest.mark.parametrize(("how", "after_s"), [("leave", 1), ("leave", 100), ("crash", 100)])
+def test_a_namesake_gets_the_dns_names_once_they_resolve_to_it(tmp_path, how, after_s):
+    async def script(site, n1, n2, n3):
+        namesake = await site.add(name="N2")
+        await site.until_all_verify()
+        await trio.sleep(after_s)
+        await site.stop(n2, how)
+        if how == "crash":
+            await trio.sleep(60)
+            assert not site.verifies(namesake, "n2.node.consul")
+            await n1.force_leave("n2")
+        await trio.sleep(40)
+        assert (await n1.dig("n2.node.consul")).records == [namesake.address]
+        assert site.verifies(namesake, "n2.node.consul")
+
+    run(script, tmp_path)
+
+
 @pytest.mark.parametrize("name", ["a..b", "x" * 64, "a.-b"])
 def test_a_name_that_is_no_host_name_still_gets_a_usable_certificate(tmp_path, name):
     async def script(site, n1):
