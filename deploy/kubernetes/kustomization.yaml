@@ -1,10 +1,8 @@
-# A three-node cluster, to use as a base for your own overlay (namespace, image, size):
-#     shoal keys new cluster.key
-#     kubectl create secret generic shoal-key --from-file=cluster.key
-#     kubectl apply --kustomize deploy/kubernetes
+# A three-node cluster, to use as a base for your own overlay (namespace, image, size). See ../README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - service.yaml
+  - service-http.yaml
   - statefulset.yaml
   - poddisruptionbudget.yaml

@@ -6,6 +6,7 @@ metadata:
     app.kubernetes.io/name: shoal
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow # otherwise two unready pods block a drain
   selector:
     matchLabels:
       app.kubernetes.io/name: shoal

@@ -1,3 +1,4 @@
+# For the pods to find each other, and for reaching one pod by name. Clients use shoal-http.
 apiVersion: v1
 kind: Service
 metadata:

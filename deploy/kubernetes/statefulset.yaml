@@ -38,6 +38,11 @@ spec:
         - name: shoal
           image: shoal
           imagePullPolicy: IfNotPresent # kind, k3s and minikube can load an image without a registry
+          envFrom:
+            # Settings of your own, including the two that make a token work on every pod.
+            - configMapRef:
+                name: shoal-settings
+                optional: true
           env:
             - name: POD_NAMESPACE
               valueFrom:
@@ -68,7 +73,7 @@ spec:
               value: "true"
             - name: SHOAL_JOIN_REQUIRES_TOKEN
               value: "true"
-            # The DNS names of the Service and its pods, in every form that a client's search path completes.
+            # The DNS names of the Services and the pods, in every form that a client's search path completes.
             - name: SHOAL_HTTP_ALLOWED_HOSTS
               value: >-
                 $(SHOAL_NAME),
@@ -76,6 +81,8 @@ spec:
                 shoal.$(POD_NAMESPACE), *.shoal.$(POD_NAMESPACE),
                 shoal.$(POD_NAMESPACE).svc, *.shoal.$(POD_NAMESPACE).svc,
                 shoal.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN), *.shoal.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
+                shoal-http, shoal-http.$(POD_NAMESPACE), shoal-http.$(POD_NAMESPACE).svc,
+                shoal-http.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
                 *.$(POD_NAMESPACE).pod, *.$(POD_NAMESPACE).pod.$(CLUSTER_DOMAIN)
           ports:
             - name: gossip-udp

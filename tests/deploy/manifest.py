@@ -29,9 +29,10 @@ def find_errors(schema_name: str, document: Any) -> list[str]:
     return [f"{'/'.join(map(str, error.instance_path))}: {error.message}" for error in validator.iter_errors(document)]
 
 
-def read_kind(kind: str) -> dict[str, Any]:
-    """Return the one object of a kind in deploy/kubernetes."""
-    (found,) = (read for file in KUBERNETES.glob("*.yaml") if (read := read_yaml(file))["kind"] == kind)
+def read_kind(kind: str, name: str = "shoal") -> dict[str, Any]:
+    """Return an object of deploy/kubernetes."""
+    objects = (read_yaml(KUBERNETES / file) for file in read_yaml(KUBERNETES / "kustomization.yaml")["resources"])
+    (found,) = (one for one in objects if (one["kind"], one["metadata"]["name"]) == (kind, name))
     return dict(found)
 
 

@@ -1,9 +1,11 @@
 """A real agent with the settings of deploy/kubernetes, in the conditions that Kubernetes gives a pod."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,15 +16,16 @@ from shoal.node.config.load import load_config
 from shoal.node.config.parse import ConfigError
 from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.processes.agent_process import AgentProcess
-from tests.deploy.manifest import pod_environ
+from tests.deploy.manifest import DEPLOY, pod_container, pod_environ
 from tests.support.http import request
 from tests.support.polling import wait_until
+from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
 
 SUFFIXES = ("", ".prod", ".prod.svc", ".prod.svc.cluster.local", ".prod.svc.cluster.local.")
 NAMES = (
-    *(name + suffix for name in ("shoal", "shoal-0.shoal", "10-1-2-3.shoal") for suffix in SUFFIXES),
+    *(name + suffix for name in ("shoal", "shoal-http", "shoal-0.shoal", "10-1-2-3.shoal") for suffix in SUFFIXES),
     *("shoal-0", "10-1-2-3.prod.pod", "10-1-2-3.prod.pod.cluster.local", "Shoal.Prod"),
 )
 OTHER_NAMES = ("example.com", "shoal.test", "shoal.prod.svc.example.com", "a.b.shoal", ".shoal", "xshoal", "prod.pod")
@@ -89,6 +92,37 @@ def test_join_requires_a_token_on_every_listener(pod: AgentProcess) -> None:
         assert status(url, method, path, {}) == 403
         assert status(url, method, path, {"Authorization": f"Bearer {reader}"}) == 403
         assert status(url, method, path, {"Authorization": f"Bearer {pod.token}"}) == 200
+
+
+def test_documented_token_works_on_every_pod_and_a_scale_down_fails_nobody(tmp_path: Path) -> None:
+    (source,) = pod_container()["envFrom"]
+    command = (DEPLOY / "README.md").read_text().split(f"create configmap {source['configMapRef']['name']} ")[1]
+    operator_key = str(tmp_path / "operator.key")
+    public_key = run(sys.executable, "-m", "shoal", "keys", "operator", operator_key).stdout.split()[-1]
+    settings = dict(re.findall(r"--from-literal=(\w+)=(\S+)", command.replace('"$OPERATOR"', public_key)))
+    write_key_file(tmp_path / "cluster.key")
+    settings |= {"SHOAL_KEY_FILE": str(tmp_path / "cluster.key"), "SHOAL_JOIN": ""}
+    names = ("shoal-0", "shoal-1", "shoal-2")
+    first, second, last = pods = [AgentProcess(name, tmp_path, environ=pod_environ(name) | settings) for name in names]
+    try:
+        first.start()
+        second.start(join=[first.gossip])
+        last.start(join=[first.gossip])
+        arguments = ("--cluster", "--operator-key", operator_key, "--name", "app", "--scope", "node:read")
+        headers = {"Authorization": f"Bearer {first.shoal('token', 'create', *arguments).stdout.strip()}"}
+        wait_until(
+            "all accept it", lambda: {status(pod.url, "GET", "/v1/cluster/members", headers) for pod in pods} == {200}
+        )
+
+        os.kill(last.pid, signal.SIGTERM)
+        last.wait_end()
+        first.shoal("force-leave", last.name)
+        wait_until("it has left", lambda: first.sees(last.name, "left") and second.sees(last.name, "left"))
+        last.start(join=[first.gossip])
+        wait_until("it is back", lambda: second.sees(last.name, "alive"))
+    finally:
+        for pod in pods:
+            pod.kill()
 
 
 @pytest.mark.long

@@ -15,7 +15,7 @@ import pytest
 
 from shoal.api.http.server.connection import SUPERVISED
 from shoal.node.config.load import load_config
-from tests.deploy.manifest import DEPLOY, KUBERNETES, pod_container, pod_environ, read_kind, read_yaml
+from tests.deploy.manifest import DEPLOY, KUBERNETES, find_errors, pod_container, pod_environ, read_kind, read_yaml
 from tests.support import ROOT
 from tests.support.programs import run
 
@@ -53,6 +53,14 @@ def test_service_ports_match_container_ports() -> None:
     assert read_kind("StatefulSet")["spec"]["serviceName"] == service["metadata"]["name"]
     assert service["spec"]["clusterIP"] == "None"
     assert service["spec"]["publishNotReadyAddresses"] is True
+
+
+def test_unready_pods_get_no_clients_and_block_no_drain() -> None:
+    service = read_kind("Service", "shoal-http")
+    assert find_errors("kubernetes.json", service) == []
+    assert service["spec"]["selector"] == _labels("StatefulSet")
+    assert not service["spec"].get("publishNotReadyAddresses")
+    assert read_kind("PodDisruptionBudget")["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
 
 
 @pytest.mark.parametrize("name", ["startupProbe", "livenessProbe", "readinessProbe"])
