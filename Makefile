@@ -16,6 +16,8 @@
 # make coverage branch coverage of the product under `make test`, and then with `make test-slow` added
 # make setup    install the development environment in .venv
 # make format   fix what ruff can fix
+# make regenerate
+#               update the generated files that tests check: behavior hashes, reference pages and the manual's output
 # make clients  fetch Serf, Consul, Prometheus, Alertmanager, VictoriaMetrics, Traefik, Nomad, OpenTofu, Compose,
 #               HAProxy, Unbound, npm's Consul client, axe-core and py-consul's test suite into .clients; a test whose
 #               program is missing is skipped
@@ -52,7 +54,7 @@ PY_PEER := kinship==0.4.0
 export PYTHONDONTWRITEBYTECODE =
 
 .PHONY: setup up test test-slow test-interop test-programs test-host test-long test-packages coverage style lint
-.PHONY: format docs pictures check-costs release python-clients clients go-api peers deb clean
+.PHONY: format regenerate docs pictures check-costs release python-clients clients go-api peers deb clean
 
 # $(call install,LOCK): install a lock file, with a progress line on a terminal.
 define install
@@ -193,6 +195,13 @@ coverage: python-clients
 format: setup
 	$(BIN)/ruff check --fix $(CODE)
 	$(BIN)/ruff format $(CODE)
+
+regenerate: setup
+	$(BIN)/python -m simulations behaviour --write
+	$(BIN)/python -m tools.pages
+	$(BIN)/python -m tools.pages.simulations_page
+	$(BIN)/python -m tools.pages.script_output
+	$(BIN)/python -m benchmarks report --render
 
 docs: export NO_MKDOCS_2_WARNING = 1
 docs: setup

@@ -26,8 +26,7 @@ from shoal.simulations.world import Node, Step
 from shoal.simulations.world.sealed_transport import SealedTransport
 
 FILE = Path(__file__).with_name("behaviour.json")
-SEEDS = range(1, 2)
-"""The seeds whose hashes are stored. Each takes about two minutes of CPU time to regenerate."""
+STORED_SEED = 1
 HASH_SIZE = 6
 """In bytes. Enough to avoid collisions among a few thousand runs."""
 FLUSH_NUMBERS = 4_096
@@ -119,7 +118,7 @@ class BehaviourHash:
 
 @dataclass(frozen=True, slots=True)
 class BehaviourCase:
-    """A run whose hash is stored."""
+    """A run to hash."""
 
     scenario: str
     profile: Profile
@@ -142,6 +141,11 @@ def cases(scenarios: Iterable[Scenario], seeds: Iterable[int]) -> list[Behaviour
         for encode in ((True,) if scenario.needs_seals else (False, True))
         for seed in kept
     ]
+
+
+def stored_cases(scenarios: Iterable[Scenario]) -> list[BehaviourCase]:
+    """Return the cases whose hashes are stored, and which the tests check: one for each scenario."""
+    return [BehaviourCase(scenario.name, "local", encode=True, seed=STORED_SEED) for scenario in scenarios]
 
 
 def hash_run(case: BehaviourCase) -> str:
@@ -174,12 +178,10 @@ def read_kept(file: Path = FILE) -> dict[str, dict[int, str]]:
         kept = msgspec.json.decode(file.read_bytes(), type=dict[str, list[str]])
     except (OSError, msgspec.DecodeError) as error:
         raise InvalidRequest(f"{file}: {error}") from None
-    return {row: dict(enumerate(numbers, SEEDS.start)) for row, numbers in kept.items()}
+    return {row: dict(enumerate(numbers, STORED_SEED)) for row, numbers in kept.items()}
 
 
 def write_kept(rows: dict[str, dict[int, str]], file: Path = FILE) -> None:
-    """Write the hashes of all seeds in SEEDS, one line per row."""
-    lines = ",\n".join(
-        f'"{row}": {msgspec.json.encode([rows[row][seed] for seed in SEEDS]).decode()}' for row in sorted(rows)
-    )
+    """Write the hashes of the stored cases, one line per row."""
+    lines = ",\n".join(f'"{row}": {msgspec.json.encode([rows[row][STORED_SEED]]).decode()}' for row in sorted(rows))
     file.write_text(f"{{\n{lines}\n}}\n")

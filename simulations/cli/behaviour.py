@@ -2,34 +2,43 @@
 
 import click
 
-from shoal.protocol.error import InvalidRequest
-from shoal.simulations.behaviour import SEEDS, cases, hash_all, read_kept, write_kept
+from shoal.simulations.behaviour import cases, hash_all, read_kept, stored_cases, write_kept
 from shoal.simulations.cli.arguments import choose_scenarios, parse_seeds, scenarios_option
 from shoal.simulations.cli.root import EXIT_VIOLATED
+from shoal.simulations.parent_behaviour import find_parent, hash_at
 
 
 @click.command("behaviour", short_help="Check that the engine's behavior is unchanged.")
 @scenarios_option
-@click.option("--seeds", "seeds_text", metavar="A..B", default="1..1", show_default=True, help="Seed range, inclusive.")
-@click.option("--write", is_flag=True, help="Save the current hashes, for all seeds.")
+@click.option("--seeds", "seeds_text", metavar="A..B", help="Compare these seeds with the parent commit instead.")
+@click.option("--write", is_flag=True, help="Save the current hashes.")
 @click.pass_context
-def command(ctx: click.Context, names: str, seeds_text: str, write: bool) -> None:
+def command(ctx: click.Context, names: str, seeds_text: str | None, write: bool) -> None:
     """Compare the engine's behavior with the hashes in simulations/behaviour.json. Exits with 1 if any differs.
 
-    Runs each scenario in each profile, with and without encoding. Renaming code or rewording messages does not change
-    the hashes. After an intended change in behavior, update them with --write and give the reason in the commit
-    message. For a new scenario, use --scenarios NAME --write.
+    That file has one run of each scenario. Renaming code or rewording messages does not change its hashes. After an
+    intended change in behavior, run `make regenerate` and give the reason in the commit message.
+
+    For a refactoring, --seeds runs each profile with and without encoding, both here and at the parent commit. That is
+    HEAD if the checkout has changes, and otherwise the commit before it. Each seed takes a few minutes.
     """
-    seeds = parse_seeds(seeds_text)
-    if not set(seeds) <= set(SEEDS):
-        raise InvalidRequest(f"hashes are saved only for seeds {SEEDS[0]}..{SEEDS[-1]}")
+    seeds = () if seeds_text is None else parse_seeds(seeds_text)
     scenarios = choose_scenarios(names)
     if write:
-        rows = hash_all(cases(scenarios, SEEDS))
+        rows = hash_all(stored_cases(scenarios))
         write_kept((read_kept() if names else {}) | rows)
-        click.echo(f"saved the hashes of {sum(map(len, rows.values())):,} runs")
+        click.echo(f"saved the hashes of {len(rows):,} runs")
         return
-    kept, rows = read_kept(), hash_all(cases(scenarios, seeds))
+    if seeds and (parent := find_parent()):
+        click.echo(f"comparing with commit {parent}")
+        chosen = cases(scenarios, seeds)
+        kept = hash_at(parent, chosen)
+    else:
+        if seeds:
+            click.echo("--seeds needs the git history, so only the stored runs are compared", err=True)
+        chosen = stored_cases(scenarios)
+        kept = read_kept()
+    rows = hash_all(chosen)
     changed = {
         row: [seed for seed, number in numbers.items() if kept.get(row, {}).get(seed) != number]
         for row, numbers in rows.items()

@@ -14,6 +14,7 @@ from shoal.cli.root import COMMANDS, shoal
 from shoal.node.storage.schema import MIGRATIONS
 from shoal.protocol.version import PROTOCOL
 from tests.support import ROOT
+from tests.support.generated import REGENERATE
 from tools.pages import drawings
 from tools.pages.diagram import DIAGRAMS
 from tools.pages.reference import PAGES
@@ -52,21 +53,18 @@ def test_documented_commands_and_flags_exist(page: str, typed: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PAGES)
 def test_reference_pages_are_current(name: str) -> None:
-    """Regenerate them with `python -m tools.pages.reference`."""
-    assert (ROOT / "docs" / name).read_text() == PAGES[name]()
+    assert (ROOT / "docs" / name).read_text() == PAGES[name](), REGENERATE
 
 
 @pytest.mark.parametrize("name", DIAGRAMS)
 def test_diagrams_are_current(name: str) -> None:
-    """Regenerate them with `python -m tools.pages.diagram`."""
-    assert (PICTURES / name).read_text() == DIAGRAMS[name]()
+    assert (PICTURES / name).read_text() == DIAGRAMS[name](), REGENERATE
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("page", drawings.PAGES, ids=lambda page: page.stem)
 def test_generated_tables_match_the_code(page):
-    """The generated tables are up to date: `python -m tools.pages.drawings` has nothing to change."""
-    assert drawings.redraw(page.read_text()) == page.read_text()
+    assert drawings.redraw(page.read_text()) == page.read_text(), REGENERATE
 
 
 def test_newest_release_in_the_release_table_has_the_current_formats():

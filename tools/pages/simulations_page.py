@@ -3,8 +3,9 @@
 import re
 import shlex
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, chdir
 from dataclasses import dataclass
+from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 from click.testing import CliRunner
@@ -62,9 +63,11 @@ def renew(page: str) -> str:
         old, new = (
             re.sub(r"^(?=.)", "    ", text, flags=re.MULTILINE) for text in (example.output, run_example(example))
         )
-        page = page.replace(old, new)
+        if without_wall_clock(old) != without_wall_clock(new):
+            page = page.replace(old, new)
     return page
 
 
 if __name__ == "__main__":
-    PAGE.write_text(renew(PAGE.read_text()))
+    with TemporaryDirectory() as directory, chdir(directory):  # the commands write plans
+        PAGE.write_text(renew(PAGE.read_text()))

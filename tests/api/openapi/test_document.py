@@ -24,6 +24,7 @@ from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app
 from tests.api.memory_node import ADMIN_TOKEN, CLUSTER_ID, WEAK_TOKEN, MemoryNode, id_of, member_id
 from tests.api.read_routes import GIVEN, make_view, target_of
 from tests.api.route_table import APPS, STREAMS
+from tests.support.generated import REGENERATE
 from tools.pages.http_page import PAGE, render
 
 ROUTES = {name: {(one.path, one.method): one for one in read_routes(build(MemoryNode(), False))}
@@ -236,7 +237,7 @@ def test_operations_have_unique_ids_and_a_summary() -> None:
 
 @pytest.mark.slow
 def test_http_reference_is_up_to_date() -> None:
-    assert PAGE.read_text() == render(), "python -m tools.pages.http_page writes it again"
+    assert PAGE.read_text() == render(), REGENERATE
 
 
 def test_undocumented_route_raises_an_error_that_names_it() -> None:

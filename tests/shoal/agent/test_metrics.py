@@ -19,6 +19,7 @@ from shoal.protocol.swim.context import Counters
 from shoal.protocol.wire.message import Claim, Packet
 from tests.protocol.wire.sample import author
 from tests.support import programs
+from tests.support.generated import REGENERATE
 from tests.support.polling import until
 from tools.pages.metrics_page import PAGE, RULES, all_metrics, render
 
@@ -30,7 +31,7 @@ MEASURED_WITHIN_S = 20.0
 
 async def test_metrics_page_and_alert_rules_match_the_exported_metrics(tmp_path: Path) -> None:
     metrics = await all_metrics(tmp_path)
-    assert PAGE.read_text() == render(metrics), "python -m tools.pages.metrics_page writes it again"
+    assert PAGE.read_text() == render(metrics), REGENERATE
     series = {metric.name + ("_bucket" if metric.kind == "histogram" else "") for metric in metrics}
     expressions = re.findall(r"expr: (.+?)\n +(?:for|labels)", RULES.read_text(), re.DOTALL)
     named = set(re.findall(r"shoal_[a-z_]+", "\n".join(expressions)))

@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 from tests.support import programs
+from tests.support.generated import REGENERATE
 from tools.pages.man_pages import PAGES, read_pages, render
 
 READERS = {
@@ -20,8 +21,7 @@ def _is_man_db() -> bool:
 
 @pytest.mark.slow
 def test_man_pages_are_up_to_date() -> None:
-    """The pages are up to date: `python -m tools.pages.man_pages` has nothing to change."""
-    assert read_pages() == render()
+    assert read_pages() == render(), REGENERATE
 
 
 @pytest.mark.slow

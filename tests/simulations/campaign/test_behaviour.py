@@ -1,17 +1,22 @@
 """The engine matches the hashes in `behaviour.json`. An intended change must regenerate them and explain why."""
 
+import json
 from typing import get_args
 
 import pytest
 
+from shoal.benchmarks.release import commit_of, is_in_history
 from shoal.protocol.swim.effects import Effect
-from shoal.simulations.behaviour import KINDS, BehaviourCase, cases, hash_run, read_kept
+from shoal.simulations.behaviour import KINDS, BehaviourCase, hash_run, read_kept, stored_cases
+from shoal.simulations.parent_behaviour import hash_at
 from shoal.simulations.scenarios import SCENARIOS
-from tests.support.effort import long_cases, slow_cases
+from tests.support import ROOT
+from tests.support.effort import slow_cases
+from tests.support.generated import REGENERATE
+from tests.support.programs import run
 
-EXPENSIVE = ("crowd", "event_flood", "flip_flop", "forger", "liar", "user_events")
 QUICK = ("crash", "graceful_leave", "key_rotation", "mass_crash", "partition_heal", "rolling_restart")
-OTHERS = tuple(name for name in SCENARIOS if name not in (*QUICK, *EXPENSIVE))
+OTHERS = tuple(name for name in SCENARIOS if name not in QUICK)
 
 
 def test_behaviour_has_a_number_for_each_kind_of_effect() -> None:
@@ -19,12 +24,21 @@ def test_behaviour_has_a_number_for_each_kind_of_effect() -> None:
     assert len(set(KINDS.values())) == len(KINDS)
 
 
-def test_every_scenario_profile_and_mode_has_hashes() -> None:
-    assert read_kept().keys() == {case.row for case in cases(SCENARIOS.values(), [1])}
+def test_exactly_the_checked_hashes_are_stored() -> None:
+    assert read_kept().keys() == {case.row for case in stored_cases(SCENARIOS.values())}, REGENERATE
 
 
-@pytest.mark.parametrize("name", [*QUICK, *slow_cases(*OTHERS), *long_cases(*EXPENSIVE)])
+@pytest.mark.parametrize("name", [*QUICK, *slow_cases(*OTHERS)])
 def test_behaviour_is_unchanged(name: str) -> None:
-    """Checks one profile. `python -m shoal.simulations behaviour` checks all, with both transports."""
-    case = BehaviourCase(name, "local", encode=True, seed=1)
-    assert hash_run(case) == read_kept()[case.row][case.seed]
+    (case,) = stored_cases([SCENARIOS[name]])
+    assert hash_run(case) == read_kept().get(case.row, {}).get(case.seed), REGENERATE
+
+
+@pytest.mark.end_to_end
+def test_another_commit_is_hashed_with_its_own_code() -> None:
+    if not is_in_history("0.4.0"):
+        pytest.skip("needs the git history")
+    commit = commit_of("0.4.0")
+    stored = json.loads(run("git", "show", f"{commit}:simulations/behaviour.json", cwd=ROOT).stdout)
+    case = BehaviourCase("crash", "local", encode=True, seed=2)
+    assert hash_at(commit, [case]) == {case.row: {2: stored[case.row][1]}}

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.generated import REGENERATE
 from tools.pages.simulations_page import PAGE, Example, read_examples, run_example, without_wall_clock
 
 EXAMPLES = list(read_examples(PAGE.read_text()))
@@ -14,9 +15,8 @@ EXAMPLES = list(read_examples(PAGE.read_text()))
 def test_simulations_page_shows_what_is_printed(
     example: Example, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The page is current; `python -m tools.pages.simulations_page` regenerates it."""
     monkeypatch.chdir(tmp_path)
-    assert without_wall_clock(run_example(example)) == without_wall_clock(example.output)
+    assert without_wall_clock(run_example(example)) == without_wall_clock(example.output), REGENERATE
 
 
 def test_simulations_page_has_examples() -> None:

@@ -1,7 +1,8 @@
-"""The manual shows what its scripts print. `python -m tools.pages.script_output` regenerates that."""
+"""The manual shows what its scripts print."""
 
 import pytest
 
+from tests.support.generated import REGENERATE
 from tools.pages.script_output import EXAMPLE, PAGES, renew
 
 
@@ -10,4 +11,4 @@ from tools.pages.script_output import EXAMPLE, PAGES, renew
 def test_page_shows_the_real_output(path):
     page = path.read_text()
     assert EXAMPLE.search(page)
-    assert renew(page) == page
+    assert renew(page) == page, REGENERATE
