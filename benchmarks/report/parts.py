@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from shoal.benchmarks.compare.command import USUAL_PEERS
-from shoal.benchmarks.compare.row import RELEASE
 from shoal.benchmarks.report.results import PartResult, Reading
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import Machine
@@ -21,7 +20,6 @@ Readings = dict[str, Reading]
 PRODUCTS = {"shoal": "Shoal", "serf": "Serf", "kinship": "kinship"}
 TOOLS = {"serf": "Serf", "kinship": "kinship", "consul": "Consul"}
 NODE_COUNT = 20
-FAULT_PEERS = f"serf,{RELEASE}"
 PROPAGATION_PARTS = {count: f"propagation{count}" for count in (5, 20, 60)}
 
 
@@ -175,10 +173,10 @@ PARTS = {
     ),
     **{
         f"heal{count}": Part(
-            f"compare --only partition --peers {FAULT_PEERS}",
+            "compare --only partition --peers serf",
             f"--nodes {count} --repetitions 3",
             _read_comparison,
-            peers=FAULT_PEERS,
+            peers="serf",
             is_optional=True,
         )
         for count in (32, 100)
@@ -198,7 +196,7 @@ PARTS = {
     "scrape": Part("discovery --only scrape", "", _read_figures, is_optional=True),
     "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
     **{
-        name: Part("discovery --only propagation", f"--agents {count}", _read_figures, is_optional=True)
+        name: Part("discovery --product shoal --product consul", f"--agents {count}", _read_figures, is_optional=True)
         for count, name in PROPAGATION_PARTS.items()
     },
     "failover": Part("discovery --only failover", "", _read_figures, is_optional=True),

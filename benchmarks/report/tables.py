@@ -177,10 +177,9 @@ def markdown_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMPARED) -> Table:
-    """Tabulate each product's figures. If the release was measured, Shoal's ratios to the others follow."""
-    products = {name: title for name, title in COLUMNS.items() if name in part.groups()}
-    ratio_peers = [name for name in products if name != "shoal"] if RELEASE in products else []
-    table = Table(part, ["", *products.values(), *(f"Ratio to {PRODUCTS.get(name, name)}" for name in ratio_peers)])
+    """Tabulate each product's figures. Those of an older release only set the targets."""
+    products = {name: title for name, title in PRODUCTS.items() if name in part.groups()}
+    table = Table(part, ["", *products.values()])
     for key, label, unit in rows:
         if not any(f"{name}: {key}" in part.readings for name in products):
             continue
@@ -193,15 +192,8 @@ def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMP
             if ours and theirs and ours.median > target * theirs.median > 0:
                 ratio = figure(ours.median / theirs.median)
                 table.misses.append(f"{label}: {ratio} times {COLUMNS[peer]}'s; the target ratio is {target:g}.")
-        ratios = [_format_ratio(row, ours, part.readings.get(f"{peer}: {key}")) for peer in ratio_peers]
-        table.rows.append([label, *cells.values(), *ratios])
+        table.rows.append([label, *cells.values()])
     return table
-
-
-def _format_ratio(row: Row, ours: Reading | None, theirs: Reading | None) -> str:
-    if row.is_count or ours is None or theirs is None or not theirs.median:
-        return ABSENT
-    return f"{ours.median / theirs.median:.2f}"
 
 
 def _watch(part: PartResult) -> Table:
@@ -261,8 +253,8 @@ def _dns(part: PartResult) -> Table:
 
 
 def _discovery(part: PartResult, rows: Rows) -> Table:
-    """List the measured products. The figures of release 0.3.0 only set the targets."""
-    titles = discovery.PRODUCTS
+    """List the measured products. The figures of older releases only set the targets."""
+    titles = {name: discovery.PRODUCTS[name] for name in ("shoal", "consul")}
     return _by_group(part, {group: titles[group] for group in titles if group in part.groups()}, rows)
 
 

@@ -14,6 +14,7 @@ from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, r
 from shoal.benchmarks.report.summary import SUMMARY, render_summary
 from shoal.benchmarks.report.tables import missed_targets
 from shoal.simulations.machine import ROOT, Machine
+from tests.support.generated import REGENERATE
 
 PING = "a ping, answered by a sealed ack"
 
@@ -29,10 +30,9 @@ def checkout(tmp_path, monkeypatch):
 
 
 def test_pages_show_the_saved_results():
-    """If this fails, run `python -m benchmarks report --render`."""
     results = read_results(ROOT)
     pages = [(ROOT / name).read_text() for name in PAGES]
-    assert [render_page(page, results) for page in pages] == pages
+    assert [render_page(page, results) for page in pages] == pages, REGENERATE
     assert {name for page in pages for _, name in BLOCK.findall(page)} == set(render_blocks(results))
     assert escape(describe_chart(results)) in (ROOT / CHART_FILE).read_text()
     assert not any("--tiny" in part.command for part in results.values())
@@ -92,13 +92,13 @@ def test_detection_and_watch_targets(part, ours, theirs, is_missed):
     assert len(missed_targets({part: PartResult("command", "machine", "commit", {}, readings)})) == is_missed
 
 
-def test_partition_table_compares_shoal_with_its_release_and_serf():
+def test_older_release_sets_targets_but_gets_no_column():
     costs = {"shoal": 80, "serf": 40, "0.5.0": 100}
     readings = {f"{name}: partition_total_cpu": Reading(cost) for name, cost in costs.items()}
     results = read_results(ROOT) | {"heal100": PartResult("command", "machine", "commit", {}, readings)}
     table = render_blocks(results)["heal100"]
-    assert "| Shoal | Shoal 0.5.0 | Serf | Ratio to 0.5.0 | Ratio to Serf |" in table
-    assert "| 80.0 ms | 100 ms | 40.0 ms | 0.80 | 2.00 |" in table
+    assert "| Shoal | Serf |\n" in table
+    assert "| 80.0 ms | 40.0 ms |\n" in table
     assert ["target ratio is 0.75" in miss for miss in missed_targets(results) if "heal100" in miss] == [True]
 
 
