@@ -525,7 +525,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has had an incomplete view of its cluster for ten minutes"
+          summary: "{{ $labels.instance }} has had a partial view of its cluster for ten minutes"
           runbook: "`shoal status` on that node names the members that it awaits. Allow TCP on the gossip port, or `shoal force-leave` those that are gone for good."
       - alert: ShoalAddressConflict
         expr: >

@@ -24,7 +24,7 @@ PRINTED = {
     "serve_http=True": "200\n",
     "watch(timeout": "['n2']\n",
     "ring.owners(": "n3 ['n3']\nTrue\n",
-    "print([(member.name, member.status.value) for member in cluster.members()])": "[('n1', 'alive')]\n",
+    "import shoal.blocking": "['127.0.0.1:8080']\n",
 }
 """What a program prints, by something that it contains."""
 
