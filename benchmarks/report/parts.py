@@ -205,7 +205,7 @@ PARTS = {
     "journal": Part("journal", "", _read_figures),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-UNPUBLISHED = ("hogs", "watch", "routes", "load", "status", "journal", "micro")
+UNPUBLISHED = ("rack160", "hogs", "watch", "routes", "load", "status", "journal", "micro")
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""
 PUBLISHED = tuple(name for name in PARTS if name not in UNPUBLISHED)
 """The parts on the performance page, which run by default."""

@@ -35,7 +35,6 @@ SUMMARY = (
     Comparison("faults", "host_last", "A dead host is detected by all of 100", "s"),
     Comparison("faults32", "rack_last", "A dead rack is detected, 8 of 32", "s"),
     Comparison("faults", "rack_last", "A dead rack is detected, 25 of 100", "s"),
-    Comparison("rack160", "rack_last", "A dead rack is detected, 40 of 160", "s"),
     Comparison("faults", "rack_bytes", "Bytes that a survivor sends for 25 of 100", "kB"),
     Comparison("heal32", "partition_heal", "A partition of 32 nodes heals", "s"),
     Comparison("heal100", "partition_heal", "A partition of 100 nodes heals", "s"),
