@@ -237,7 +237,7 @@ def members(name: str, owner: Any) -> Iterator[tuple[str, Any]]:
     """Yield the public attributes of a class or an instance, without those of built-in base classes."""
     cls = owner if inspect.isclass(owner) else type(owner)
     inherited = {one for base in cls.__mro__ if base.__module__ in ("builtins", "enum") for one in dir(base)}
-    annotated = {one for base in cls.__mro__ for one in vars(base).get("__annotations__", ())}
+    annotated = {one for base in cls.__mro__ for one in inspect.get_annotations(base)}
     for key in {*dir(owner), *annotated} - inherited:
         if not key.startswith("_") or key in PROTOCOL_METHODS:
             value = getattr(cls, key, None)

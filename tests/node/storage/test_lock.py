@@ -118,7 +118,7 @@ def test_directory_that_any_user_can_empty_is_rejected_with_working_remedies(
 
 
 def test_directory_owned_by_another_user_suggests_chown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(path: Path, *_: object) -> int:
+    def refuse(path: Path, *_: object, **__: object) -> int:
         raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), str(path))
 
     monkeypatch.setattr(os, "open", refuse)
