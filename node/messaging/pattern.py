@@ -9,7 +9,7 @@ The syntax is Go's, without Unicode and POSIX classes, numeric escapes, named gr
 
 import re
 from collections.abc import Callable
-from time import perf_counter
+from time import thread_time
 
 from shoal.node.runtime.regexp import LISTING_S_MAX, TOO_SLOW, BadRegexp, SlowRegexp, TimeSpent
 
@@ -56,7 +56,7 @@ class Pattern:
         for position in range(len(text) + 1):
             if self._spent.total_s > LISTING_S_MAX:
                 raise SlowRegexp(TOO_SLOW)
-            begun = perf_counter()
+            begun = thread_time()
             pending, following, seen = [self._start, *following], [], set()
             while pending:
                 if (state := pending.pop()) in seen:
@@ -67,7 +67,7 @@ class Pattern:
                     pending += targets
                 elif found := atom.match(text, position):
                     (following if found.end() > position else pending).extend(targets)
-            self._spent.total_s += perf_counter() - begun
+            self._spent.total_s += thread_time() - begun
             if _ACCEPT in seen:
                 return True
         return False

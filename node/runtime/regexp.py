@@ -8,7 +8,7 @@ both the size of an expression and the total matching time per listing.
 """
 
 from dataclasses import dataclass
-from time import perf_counter
+from time import thread_time
 from typing import Final
 
 from shoal.protocol.catalog.text import quote
@@ -60,7 +60,7 @@ class SlowRegexp(Exception):
 
 @dataclass(slots=True)
 class TimeSpent:
-    """The matching time that all expressions of one filter have used."""
+    """The CPU time that all expressions of one filter have used. A stall of the process must not reject a filter."""
 
     total_s: float = 0.0
 
@@ -98,9 +98,9 @@ class Regexp:
         """
         if self._spent.total_s > LISTING_S_MAX:
             raise SlowRegexp(TOO_SLOW)
-        begun = perf_counter()
+        begun = thread_time()
         found = self._compiled.search(text.encode(errors="replace"))
-        self._spent.total_s += perf_counter() - begun
+        self._spent.total_s += thread_time() - begun
         return found is not None
 
 

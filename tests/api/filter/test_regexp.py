@@ -50,7 +50,7 @@ def test_oversized_regexp_is_rejected(text: str) -> None:
 @needs_re2
 def test_regexp_time_budget_is_per_request(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = iter(range(100))
-    monkeypatch.setattr("shoal.node.runtime.regexp.perf_counter", lambda: next(clock))
+    monkeypatch.setattr("shoal.node.runtime.regexp.thread_time", lambda: next(clock))
     keep = read_filter("Node matches n", NODE)
     assert keep({"Node": "n1"})
     with pytest.raises(Problem) as refused:
@@ -64,7 +64,7 @@ def test_regexp_time_budget_is_per_request(monkeypatch: pytest.MonkeyPatch) -> N
 def test_regexps_in_one_filter_share_a_time_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     """A single filter can hold forty."""
     clock = iter(range(100))
-    monkeypatch.setattr("shoal.node.runtime.regexp.perf_counter", lambda: next(clock))
+    monkeypatch.setattr("shoal.node.runtime.regexp.thread_time", lambda: next(clock))
     with pytest.raises(Problem):
         read_filter("Node matches x or not (Node matches y and Node matches z)", NODE)({"Node": "n1"})
 

@@ -1,6 +1,7 @@
 """Filters, coalescing, history, responders and the inbox, on one node with simulated members."""
 
 import sys
+import time
 from uuid import UUID
 
 import pytest
@@ -80,6 +81,21 @@ async def test_receiver_applies_the_filter(node, request, filter, is_selected, h
     node.user_event(2, "e", filter=filter)
     assert names(node) == ["e"] * is_selected
     assert not node.messaging.events.lost_count
+
+
+@pytest.mark.slow
+async def test_stall_during_a_match_loses_no_event(node, monkeypatch):
+    compiled = type(pytest.importorskip("re2").compile(b""))
+    search = compiled.search
+
+    def stalled_search(*arguments):
+        time.sleep(0.3)
+        return search(*arguments)
+
+    monkeypatch.setattr(compiled, "search", stalled_search)
+    node.services.add_service(Service("id-1", "web"))
+    node.user_event(2, "e", filter=EventFilter(service="^web$"))
+    assert names(node) == ["e"]
 
 
 @pytest.mark.parametrize(
