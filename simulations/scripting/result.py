@@ -56,7 +56,7 @@ class Result(Generic[T]):
     traffic: float
     """Bytes per second that the average running node sent during the script, without packet headers."""
     outages: dict[str, float]
-    """For each service that has had a healthy instance, for how long some machine looked one up in vain."""
+    """For each service that has had a healthy instance, for how long some node returned an error or no instance."""
     notes: tuple[str, ...]
     """What the rows do not show, such as warnings about the file. They are printed below the table."""
     _recording: Recording = field(repr=False)
