@@ -6,8 +6,11 @@ trip heals both directions:
 
     a member returns --> ping a few others --> they return too --> ping more ... --> one sync for the rest
 
-Each return pays for `PINGS_PER_RETURN` pings, so the search dies out among hosts that really are dead. Repairing syncs
-wait until it ends. An earlier one would fetch the same records, together with accusations that are about to be refuted.
+Each return pays for `PINGS_PER_RETURN` pings, so the search dies out among hosts that really are dead. Missed pings
+count across searches, or a host that stays dead would be pinged again whenever one of its neighbors returned.
+
+Repairing syncs wait until the search ends. An earlier one would fetch the same records, together with accusations that
+are about to be refuted.
 
 Once several members have returned, this node stops relaying refutations, except those of its suspects. Whoever has
 declared those members failed is asking them directly. Since gossip brings the others nothing, a different view hash
@@ -35,6 +38,11 @@ PINGS_AT_ONCE = 8
 """Pings in flight. With more, both sides would often ping each other at the same moment."""
 ATTEMPTS_MAX = 5
 """Pings per member and heal. At 15% loss, all of them fail one time in 600."""
+MISSES_MAX = 2
+"""Missed pings after which a member is left to the `Reconnector`, unless it failed so recently that it still gets
+gossip. A member that is running also searches from its own side."""
+MISS_INTERVALS = 60
+"""Probe intervals after its latest miss for which a member's misses count."""
 MASS_RETURN_MIN = 4
 """Returns from which refutations are no longer relayed."""
 MASS_RETURN_INTERVALS = 5
@@ -56,6 +64,8 @@ class Heal:
         self._is_searching = False
         self._waiting: deque[tuple[MemberId, int]] = deque()
         """The members to ping, with the number of pings that each has had."""
+        self._misses: dict[MemberId, tuple[int, float]] = {}
+        """How many pings each failed member has missed, and when it missed the latest."""
         self._pings_left = 0
         self._in_flight_count = 0
 
@@ -67,7 +77,9 @@ class Heal:
         if now - self._returned_at[0] < window_s:
             context.mass_return_until = now + window_s
 
+        self._misses.pop(id, None)
         if not self._is_searching:
+            self._expire_misses(now)
             self._waiting = deque((other, 0) for other in self._failed_with(id))
             if not self._waiting:
                 return
@@ -76,6 +88,10 @@ class Heal:
             self._limiter.held_until = now + window_s
         self._pings_left += PINGS_PER_RETURN
         context.timers.arm(now, Timer.HEAL)  # the rest of the message may bring more returns
+
+    def _expire_misses(self, now: float) -> None:
+        oldest = now - MISS_INTERVALS * self._context.settings.probe_interval_s
+        self._misses = {id: (count, at) for id, (count, at) in self._misses.items() if at > oldest}
 
     def _failed_with(self, id: MemberId) -> list[MemberId]:
         """Return the members that failed at about the same time as this one, in random order."""
@@ -92,7 +108,7 @@ class Heal:
         """Send as many pings as are allowed, or end the search."""
         while self._waiting and self._may_ping:
             id, attempts = self._waiting.popleft()
-            if attempts < ATTEMPTS_MAX and self._is_failed(id):
+            if attempts < ATTEMPTS_MAX and self._is_failed(id) and not self._is_backed_off(now, id):
                 self._ping(now, id, attempts + 1)
         if not self._in_flight_count:
             self._is_searching = False
@@ -107,6 +123,12 @@ class Heal:
     def _is_failed(self, id: MemberId) -> bool:
         member = self._context.membership.get(id)
         return member is not None and member.status is Status.FAILED
+
+    def _is_backed_off(self, now: float, id: MemberId) -> bool:
+        context = self._context
+        miss_count, _ = self._misses.get(id, (0, now))
+        gets_gossip = context.book.has_failed_since(id, now - context.settings.gossip_to_failed_s)
+        return miss_count >= MISSES_MAX and not gets_gossip
 
     def _ping(self, now: float, id: MemberId, attempts: int) -> None:
         """Ping a member. An unproven address gets a bare ping first, because another member has triggered this."""
@@ -123,5 +145,7 @@ class Heal:
             self._gossip.request_refutation(now, id)
             self._waiting.appendleft((id, attempts))
         elif not answered:
+            miss_count, _ = self._misses.get(id, (0, now))
+            self._misses[id] = (miss_count + 1, now)
             self._waiting.append((id, attempts))
         self.handle_timer(now)

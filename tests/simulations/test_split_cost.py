@@ -41,6 +41,14 @@ class Traffic:
         pass
 
 
+class TimerTraffic(Traffic):
+    """Leaves out what a node sends at another's request, such as indirect pings."""
+
+    def see_step(self, step):
+        if step.kind == "timer":
+            super().see_step(step)
+
+
 def settled(size=SIZE, transport=ObjectTransport):
     world = World(1, Settings.lan(), transport=transport)
     nodes = world.settled(size)
@@ -156,3 +164,35 @@ def test_lone_return_beside_a_dead_host_starts_no_wave_of_syncs():
     run_until_all_list(world, survivors, 23, 15)
     world.run(3)
     assert sum(node.engine.counters.syncs_by_reason["reconnected"] for node in survivors) <= 4
+
+
+def test_host_that_stays_dead_is_not_searched_for_at_each_return():
+    world, nodes = settled(20)
+    dead, returning, survivors = nodes[0], nodes[1:8], nodes[8:]
+    world.crash(dead, host=True)
+    for node in returning:
+        world.network.cut([node], nodes)
+    run_until_all_list(world, survivors, len(survivors), 60)
+    world.run(60)
+
+    traffic = TimerTraffic(world)
+    while returning:
+        returning.pop()
+        world.network.heal()
+        for node in returning:
+            world.network.cut([node], nodes)
+        world.run(7)
+    run_until_all_list(world, survivors, 19, 10)
+    # In under a minute, at most six regular retries are due.
+    assert max(traffic.pings[node.id, dead.id] for node in survivors) <= 6 + 2
+
+
+def test_long_split_heals_as_soon_as_one_member_responds():
+    world, nodes = settled(24)
+    split(world, nodes)
+    world.run(90)
+    world.network.loss = 0.15
+    world.network.heal()
+    run_until_all_list(world, nodes, 24, 4)
+    world.run(10)
+    assert verdict_count(nodes) == 24 * 12

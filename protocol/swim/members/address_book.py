@@ -136,6 +136,10 @@ class AddressBook:
             del self._failed_at[id]
         return list(self._failed_at)
 
+    def has_failed_since(self, id: MemberId, at: float) -> bool:
+        """Return whether a member is among those that `failed_since` returns."""
+        return self._failed_at.get(id, -inf) >= at
+
     def next_due_at(self) -> float | None:
         """Return when the next attempt is due."""
         return -inf if self._queue else self._due.next_at()
