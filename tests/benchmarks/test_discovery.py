@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.network import why_no_switch
-from shoal.benchmarks.discovery.command import PRODUCTS, PROPAGATION_ROWS, SCRAPE_ROWS
+from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS
 from shoal.benchmarks.report.pages import render_blocks
 from shoal.benchmarks.report.parts import PARTS
 from shoal.benchmarks.report.results import read_results
@@ -31,11 +31,11 @@ def test_scrape_measures_the_previous_release_too():
     assert readings["shoal: 20 services largest size"].median > readings["shoal: 20 services smallest size"].median
 
 
-def test_propagation_measures_every_row_of_every_product():
+def test_propagation_measures_every_row_of_both_products():
     find_program("consul")
     if reason := why_no_switch():
         pytest.skip(reason)
     readings = PARTS["propagation5"].measure(this_machine(), is_tiny=True).readings
-    expected = {f"{name}: {key}" for name in PRODUCTS for key, _, _ in PROPAGATION_ROWS}
+    expected = {f"{name}: {key}" for name in ("shoal", "consul") for key, _, _ in PROPAGATION_ROWS}
     assert set(readings) == expected - {"consul: deploy syncs"}
     assert readings["shoal: burst"].at_most == pytest.approx(3 * readings["consul: burst"].median, rel=0.001)

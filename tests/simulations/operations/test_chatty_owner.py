@@ -81,7 +81,8 @@ def run_chatty_owner(check_count, duration_s, rejected):
 
         await heartbeat(owner, ids[-1], "critical", "down")
         assert await seconds_until(lambda: listed_check(reader, owner, ids[-1]).output == "down") <= 0.5
-        await trio.sleep(check_count / 6)
+        # The manual's limits: a check's output can be held for 10 s, and then queues at 32 per probe interval of 5 s.
+        await trio.sleep(10 + 5 * check_count / 32)
         assert all(listed_check(reader, owner, id).output == owner.node.services.check(id).output for id in ids)
 
     simulate(script, 3, profile="wan")
