@@ -127,8 +127,8 @@ class Catalog:
     def find(self, name: str, datacenter: str = "") -> MemberId | None:
         """Return the ID of the node that is listed under a name, ignoring case.
 
-        Prefer an external node of `datacenter`, which defaults to this node's. Then try the members, and last the
-        external nodes of other datacenters.
+        Prefer an external node of `datacenter`, which defaults to this node's. Then try the members, beginning with
+        those of `datacenter` if it is given, and last the external nodes of other datacenters.
         """
         external = self.nodes.external_named(name)
         own = self.nodes.members.get(self._membership.own_id)
@@ -136,8 +136,20 @@ class Catalog:
         for id in external:
             if self.datacenter_of(id) == preferred:
                 return id
-        member = self.find_member(name)
+        member = self._find_member_in(name, preferred) if datacenter else None
+        member = member or self.find_member(name)
         return next(iter(external), None) if member is None else member.id
+
+    def _find_member_in(self, name: str, datacenter: str) -> Member | None:
+        """Search one datacenter. A closer match elsewhere must not decide, because its changes move no index here."""
+
+        def get(id: MemberId) -> Member | None:
+            listed = self.nodes.members.get(id)
+            is_here = listed is not None and listed.datacenter.lower() == datacenter
+            return self._membership.get(id) if is_here else None
+
+        names = self._membership.names
+        return names.find(name, get) or names.find_in_any_case(name, get)
 
     def find_member(self, name: str) -> Member | None:
         """Return the member that has a name and has not left, ignoring case."""

@@ -379,6 +379,17 @@ async def test_left_member_hides_no_node_whose_name_differs_in_case(rig, mock_cl
     assert (await fetch_app(rig.apps["consul"], "GET", "/v1/catalog/node/a")).json["Node"]["Node"] == "A"
 
 
+@pytest.mark.parametrize("name", ["a", "a.north"])
+async def test_member_hides_no_node_of_another_datacenter_whose_name_differs_in_case(rig, mock_clock, name):
+    rig.receive(record(A, 1, "a", dc="dc1", region="north"), record(B, 1, "A", dc="dc2", region="north"))
+    target = f"/v1/catalog/node/{name}?dc=dc2"
+    before = await fetch_app(rig.apps["consul"], "GET", target)
+    rig.receive(record(A, 2, "a", has_left=True, dc="dc1"))
+    fresh = await fetch_app(rig.new_apps()["consul"], "GET", target)
+    assert fresh.json["Node"]["Node"] == "A"
+    assert before.body == fresh.body, "a change in one datacenter moves no index of another"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("path", ["node/me", "checks/web", "service/web", "state/any"])
 async def test_health_shows_the_latest_output_of_a_local_check(rig, mock_clock, path):
