@@ -78,11 +78,12 @@ def wait_until_quiet(agents: Sequence[Agent]) -> None:
 def measure_restart(shoal: ShoalAgents, catalog: Catalog) -> Samples:
     """Restart the last agent of a converged cluster, as a service manager does."""
     process = shoal.cluster.agents[-1]
-    suspicions = len(shoal.cluster.accusations())
+    earlier = shoal.cluster.accusations()
     process.send_signal(signal.SIGTERM)
     process.wait_end()
     time_s, _, wrong_count = _load(shoal, process, catalog)
-    new_suspicions = len(shoal.cluster.accusations()) - suspicions
+    # The restarted agent begins a new log, so the total can fall.
+    new_suspicions = sum(entry not in earlier for entry in shoal.cluster.accusations())
     return {"restart": [time_s], "restart wrong": [wrong_count], "restart suspicions": [new_suspicions]}
 
 
