@@ -441,6 +441,7 @@ class Node:
         """
         if (member := self.member_list.find(node)) is not None:
             id, name = member.id, member.name
+            self.loss_marks.retire_member(id, is_pruned=prune)
             self.member_list.force_leave(member, prune=prune)
         elif (reaped := self.completeness.find_missing(node)) is not None:
             id, name = reaped, self.completeness.name_of(reaped)

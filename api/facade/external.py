@@ -11,7 +11,6 @@ from dataclasses import replace
 from shoal.api.facade.agent_service import authorize_service
 from shoal.api.facade.errors import MemberNamed
 from shoal.node.node import Node
-from shoal.node.services.external_registry import TOMBSTONES_MAX
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part
@@ -87,9 +86,6 @@ class ExternalNodes:
 
         The datacenter defaults to this node's.
 
-        A member remembers a limited number of deregistrations. Beyond that, the node's own entry has priority, then its
-        services, then its checks.
-
         Raises:
             MemberNamed: a member of that datacenter has that name.
         """
@@ -104,8 +100,8 @@ class ExternalNodes:
                 removed = [key for key in standing if (key.part, key.id) == (Part.CHECK, check_id)]
             else:
                 removed = standing
-            removed = sorted(removed, key=lambda key: list(Part).index(key.part))[:TOMBSTONES_MAX]
-            await self._node.external.save(dict.fromkeys(removed, b""))
+            removed.sort(key=lambda key: list(Part).index(key.part))  # no service may outlive its failing check
+            await self._node.external.save(dict.fromkeys(self._placement.keys_to_deregister(removed), b""))
         if removed:
             self._record("deregister", node, datacenter, service_id or check_id)
         return bool(removed)

@@ -1,7 +1,7 @@
 """The table of cluster tokens (`protocol.license.cluster_token`): accepting, listing and revoking them.
 
 A node learns a record from an administrator, from a member's facts, or from a client that presents the token. It
-verifies the operator's signature once, stores the record, and leaves it to `token_replicas` to keep it in the
+verifies the operator's signature once, stores the record, and leaves it to `node.records` to keep it in the
 cluster's facts. Any node with the operator's public key does this. The `cluster_tokens` setting only decides whether it
 accepts the tokens.
 
@@ -11,18 +11,15 @@ evicts a revocation only if that is the earliest. An evicted revocation's token 
 """
 
 import logging
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from math import inf
-
-import trio
 
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.cluster.revoker import NotActive
 from shoal.node.cluster.token_replicas import TokenReplicas
 from shoal.node.config.config import Config
 from shoal.node.events.bus import STATUS_CHANGES, EventBus
+from shoal.node.records.carriers import Carriers
 from shoal.node.runtime.host import wall_time
 from shoal.node.storage.error import already_in_effect
 from shoal.node.storage.state import State
@@ -32,7 +29,9 @@ from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import Completeness
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.license.cluster_token import LIFETIME_MAX_MS, RECORD_PREFIX, Grant, TokenRecord, parse_token
-from shoal.protocol.swim.effects import FactDropped, FactMerged
+from shoal.protocol.swim.effects import FactDropped, FactMerged, OthersDropped
+from shoal.protocol.swim.facts.pacer import Priority
+from shoal.protocol.ulid import MemberId
 
 RECORDS_MAX = 1_024
 """Every node verifies all of them at startup, which takes about 50 ms."""
@@ -55,9 +54,11 @@ class _Entry:
 
 
 class ClusterTokens:
-    """This node's copy of the cluster's tokens. `run` replicates it."""
+    """This node's copy of the cluster's tokens."""
 
-    def __init__(self, config: Config, driver: Driver, state: State, events: EventBus, sync: Completeness) -> None:
+    def __init__(
+        self, config: Config, driver: Driver, state: State, events: EventBus, sync: Completeness, carriers: Carriers
+    ) -> None:
         """Load the stored records. Those signed by a former operator key are skipped, and stay on disk.
 
         Raises:
@@ -76,20 +77,22 @@ class ClusterTokens:
         self._started_ms = int(wall_time() * 1000)
         self._cluster_id = driver.keyring.cluster_id
         self._state = state
-        self._replicas = TokenReplicas(driver, sync)
+        self._replicas = TokenReplicas()
+        self._carriers = carriers
         self._entries: dict[str, _Entry] = {}
         self._presented: dict[bytes, HeldToken] = {}
         """By `secret_hash`, so that a repeated request needs no decoding. It has at most one item per entry."""
-        self._removed: dict[str, TokenRecord] = {}
-        """Records that have left the table, and that this node may still publish."""
-        self._changed = trio.Event()
         if self._operator_key is None:
             return
         for record in state.store.load_token_records(self._cluster_id):
             if self._is_authentic(record.grant):
                 self._entries[record.grant.id] = _Entry.of(record)
+                self._replicas.merge(record.grant.id, record)
+        self._replicas.save = self._save
+        carriers.add(self._replicas)
         driver.subscribe(self._handle_fact, FactMerged, FactDropped)
-        events.subscribe(lambda _: self._changed.set(), *STATUS_CHANGES)
+        driver.subscribe(self._on_others_dropped, OthersDropped)
+        events.subscribe(lambda _: carriers.check_all(self._replicas), *STATUS_CHANGES)  # some may have expired
 
     # --- finding --------------------------------------------------------------------------------
 
@@ -148,10 +151,10 @@ class ClusterTokens:
             self._merge(record)
         entry = self._entries.get(grant.id)
         if entry is None:
-            self._store(grant.id, None)
+            self._save(record.key, None, is_urgent=True)
             raise _table_full()
         with suppress(InvalidRequest):  # the quota of facts is used up: members learn the token when it is presented
-            self._replicas.publish(entry.record)
+            self._publish(grant.id)
         return entry.token
 
     def _check_new(self, grant: Grant) -> None:
@@ -199,27 +202,42 @@ class ClusterTokens:
         if self._driver.engine.local.has_left:
             raise NotActive(f"this node has left the cluster: {advice}")
         try:
-            self._replicas.publish(record)
+            self._publish(record.grant.id)
         except InvalidRequest as error:
             raise InvalidRequest(f"{error}: {advice}") from None
+
+    def _publish(self, id: str) -> None:
+        self._carriers.outbox.publish((self._replicas, id), Priority.IMMEDIATE)
 
     def _handle_fact(self, effect: FactMerged | FactDropped) -> None:
         """Merge a published record. An invalid one is ignored, so no member can fill the table."""
         fact = effect.fact
-        if fact is None or not fact.key.startswith(RECORD_PREFIX):
-            return
-        self._changed.set()
-        if isinstance(effect, FactDropped):
-            return
+        if fact is None:
+            self._drop_copies(effect.owner)  # type: ignore[union-attr]
+        elif fact.key.startswith(RECORD_PREFIX):
+            id = fact.key.removeprefix(RECORD_PREFIX).hex()
+            record = self._verify(id, fact.value) if isinstance(effect, FactMerged) else None
+            if record is not None:
+                self._merge(record)
+            self._replicas.put_copy(fact.owner, id, record if id in self._entries else None)
+
+    def _verify(self, id: str, value: bytes) -> TokenRecord | None:
         try:
-            record = TokenRecord.decode(fact.value)
+            record = TokenRecord.decode(value)
         except MalformedMessage:
-            return
-        known = self._entries.get(record.grant.id)
+            return None
+        known = self._entries.get(id)
         is_verified = known is not None and known.record.grant == record.grant
-        if record.key == fact.key and (is_verified or self._is_authentic(record.grant)):
-            self._replicas.owners.add(fact.owner)
-            self._merge(record)
+        return record if record.grant.id == id and (is_verified or self._is_authentic(record.grant)) else None
+
+    def _on_others_dropped(self, _: OthersDropped) -> None:
+        for owner in self._replicas.owners():
+            if owner != self._driver.engine.context.own_id:
+                self._drop_copies(owner)
+
+    def _drop_copies(self, owner: MemberId) -> None:
+        for id in self._replicas.keys_of(owner):
+            self._replicas.put_copy(owner, id, None)
 
     def _is_authentic(self, grant: Grant) -> bool:
         return self._operator_key is not None and grant.is_signed_by(self._operator_key, self._cluster_id)
@@ -239,8 +257,8 @@ class ClusterTokens:
             for evicted in evictions:
                 self._remove(evicted)
             self._entries[id] = _Entry.of(record)
-        self._store(id, record)
-        self._changed.set()
+        self._replicas.merge(id, record)
+        self._carriers.check_all(self._replicas)
         what = "revoked" if record.is_revoked else f"added: {' '.join(record.grant.scopes)!a}"
         _log.info("cluster token %s (%s) was %s", id, ascii(record.grant.name), what)
 
@@ -248,41 +266,22 @@ class ClusterTokens:
         """Return what must leave the table to admit a new record, or None if it cannot be admitted."""
         if len(self._entries) < RECORDS_MAX:
             return ()
-        earliest = min(self._records(), key=lambda one: one.grant.expires_ms)
+        records = [entry.record for entry in self._entries.values()]
+        earliest = min(records, key=lambda one: one.grant.expires_ms)
         if record.grant.expires_ms <= earliest.grant.expires_ms:
             return None
         if _has_expired(earliest.grant):
             return (earliest,)
-        return (min(self._records(), key=_rank),) if record.is_revoked else None
+        return (min(records, key=_rank),) if record.is_revoked else None
 
     def _remove(self, record: TokenRecord) -> None:
-        """Forget a record. Its fact is withdrawn by `run`, because this may be called from an effect handler."""
         entry = self._entries.pop(record.grant.id)
         self._presented.pop(entry.secret_hash, None)
-        self._store(record.grant.id, None)
-        self._removed[record.grant.id] = record
+        self._replicas.discard(record.grant.id)
 
-    # --- storing and replicating ----------------------------------------------------------------
-
-    async def run(self) -> None:
-        """Keep the records replicated, until canceled."""
-        while True:
-            self._changed = trio.Event()
-            while self._removed:
-                self._replicas.withdraw(self._removed.popitem()[1])
-            wait_s = await self._replicas.reconcile(self._records()) if self._entries else inf
-            with trio.move_on_after(wait_s):
-                await self._changed.wait()
-
-    def _records(self) -> Iterator[TokenRecord]:
-        """Yield the current records. The table may change between two of them."""
-        for id in tuple(self._entries):
-            if (entry := self._entries.get(id)) is not None:
-                yield entry.record
-
-    def _store(self, id: str, record: TokenRecord | None) -> None:
-        self._state.store.put_token_record(self._cluster_id, id, record)
-        self._state.write_soon()
+    def _save(self, key: bytes, value: bytes | None, *, is_urgent: bool) -> None:
+        self._state.store.put_token_record(self._cluster_id, key.removeprefix(RECORD_PREFIX).hex(), value)
+        self._state.write_soon(is_urgent=is_urgent)
 
 
 def _has_expired(grant: Grant) -> bool:

@@ -17,14 +17,19 @@ Supporting modules:
     address_index       nodes and instances by IP address, for reverse lookups
     removal_queue       spreads large removals over several loop iterations
     losses              the instances that went away although nobody deregistered them
+    loss_records        losses and dismissals as records of the cluster
     loss_marks          publishes this node's losses, and dismisses those of others
     raw_values          keeps the keys of `Node.publish` apart from the node's own
     restore             loads the registry at startup
     timers              many named timers served by one task
     checks/             runs health checks
-    external_registry   external nodes that this node publishes
-    external_placement  the keys of each datacenter's external nodes
+
+External nodes are records of the cluster (`node.records`):
+
+    external_entries    the newest entry under each key
+    external_registry   writes through this node, and their limits
+    external_horizons   what remains of old deregistrations; `external_compaction` makes and applies it
+    external_placement  the keys of each datacenter's external nodes; `multi_site` and `external_moves` support it
     external_collisions two datacenters under the same keys
     external_rename     external nodes follow a renamed datacenter
-    external_entries    external nodes as all members publish them
 """

@@ -5,24 +5,28 @@ listed, and `changes` reports what changed.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.records.store import PlainStore
 from shoal.node.services.changes import ChangeReporter, OnChange
-from shoal.node.services.external_entries import AHEAD_MAX_MS, ExternalEntries
+from shoal.node.services.external_collisions import ExternalCollisions
+from shoal.node.services.external_entries import ExternalEntries
+from shoal.node.services.external_horizons import Horizons
 from shoal.node.services.listings import Listings, NodeFacts
 from shoal.node.services.losses import Losses
+from shoal.node.services.multi_site import MultiSite
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.protocol.catalog.check import CHECK_PREFIX, Check, check_key
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.listed import Indexed
-from shoal.protocol.catalog.loss import DISMISSAL_PREFIX, LOSS_PREFIXES, Reaping
+from shoal.protocol.catalog.loss import REAPING_PREFIX, Reaping
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manifest, decode_token, external_token
 from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key, with_default_weights
 from shoal.protocol.error import MalformedMessage
@@ -37,6 +41,9 @@ from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.text import fold_name
 
 T = TypeVar("T")
+
+AHEAD_MAX_MS = 100 * 365 * 86_400 * 1_000
+"""External entries dated more than a century ahead are ignored, so that a later timestamp always exists."""
 
 _log = logging.getLogger("shoal.catalog")
 
@@ -55,13 +62,26 @@ class Catalog:
         """While `run` runs, `on_change` is called for each visible change (`node.services.changes`)."""
         self.listings = Listings(first_index, tracks_changes=on_change is not None)
         self.topics = self.listings.topics
-        self.external = ExternalEntries()
+        self.external = ExternalEntries(Horizons(), self._list_external)
+        self.multi_site = MultiSite()
         self.nodes = NodeList(membership, self.listings, self.external)
         self.losses = Losses(membership, self.listings)
+        self.records: tuple[PlainStore[Any], ...] = (
+            self.external.horizons,
+            self.multi_site,
+            self.losses.dismissals,
+            self.losses.records,
+        )
+        """The catalog's kinds of records apart from external entries, in the order in which to restore them."""
         self.removals = RemovalQueue()
+        self._collisions = ExternalCollisions(self.external, membership, self.datacenters)
         self._membership = membership
         self._unix_ms = unix_ms
         self._reporter = None if on_change is None else ChangeReporter(self.listings, on_change)
+
+    def restore_external(self, stored: Mapping[ExternalKey, ExternalEntry]) -> None:
+        """List the external entries on disk."""
+        self._collisions.restore(stored)
 
     async def run(
         self,
@@ -175,6 +195,8 @@ class Catalog:
         self._put(owner, fact.key, fact.value, fact.metadata)
         if owner in self.nodes.returning:
             self.nodes.update_member(owner)
+        if owner in self._collisions.deferred:
+            self._collisions.retry(owner)
 
     def _put(self, owner: MemberId, key: bytes, value: bytes, metadata: bytes = b"", *, is_lost: bool = False) -> None:
         """Store a value. A malformed one acts as a removal, so the result does not depend on what was there before.
@@ -189,38 +211,34 @@ class Catalog:
             listings.put_manifests(owner, NODE_SCOPE, _decode_manifests(value), is_unknown=is_lost)
         elif key.startswith(EXTERNAL_PREFIX):
             if external := _decode(key, ExternalKey.decode):
-                self._put_external(owner, external, value, metadata, is_lost=is_lost)
+                self._put_external(owner, external, value, metadata)
         elif key.startswith(SERVICE_PREFIX) and (id := _decode_id(key)):
             listings.put_service(owner, id, _decode(value, partial(Service.decode, id)), _decode_manifests(metadata))
         elif key.startswith(CHECK_PREFIX) and (id := _decode_id(key)):
             check = _decode(value, partial(Check.decode, id))
             listings.put_check(owner, id, check, decode_token(metadata), is_lost=is_lost)
-        elif key.startswith(LOSS_PREFIXES):
-            self._put_loss_mark(owner, key, value)
-
-    def _put_loss_mark(self, owner: MemberId, key: bytes, value: bytes) -> None:
-        if value and key.startswith(DISMISSAL_PREFIX):
-            self.losses.put_dismissal(owner, key)
-        elif (reaping := _decode(value, Reaping.decode)) is not None:
-            self.losses.put_reaping(owner, key, reaping)
+        elif key.startswith(REAPING_PREFIX):
+            self.losses.put_reaping(owner, key, _decode(value, Reaping.decode), is_lost=is_lost)
         else:
-            self.losses.remove(owner, key)
+            for store in self.records:
+                if store.is_key(key):
+                    store.put_fact(owner, key, value)
 
-    def _put_external(self, owner: MemberId, key: ExternalKey, value: bytes, metadata: bytes, *, is_lost: bool) -> None:
-        """Store a member's entry for an external node, and list the newest entry under that key."""
+    def _put_external(self, owner: MemberId, key: ExternalKey, value: bytes, metadata: bytes) -> None:
         entry = _decode(value, ExternalEntry.decode)
         if entry is not None and entry.written_at > self._unix_ms() + AHEAD_MAX_MS:
             entry = None
-        is_changed = self.external.put(owner, key, entry, _decode(metadata, Manifest.decode))
+        self._collisions.put(owner, key, entry, _decode(metadata, Manifest.decode))
+
+    def _list_external(self, key: ExternalKey) -> None:
+        """List the newest entry under a key."""
         id = key.node_id
         body = self.external.body(key)
         listings = self.listings
-        if not is_changed and not (key.part is Part.SERVICE and body):  # a service may have new manifests
-            return
         listings.node(id, is_external=True)
         match key.part:
             case Part.NODE:
-                node = _decode(body, ExternalNode.decode)
+                node = self.external.node(key)
                 self.nodes.put_external(id, node if node is not None and fold_name(node.name) == key.node else None)
             case Part.SERVICE:
                 service = _decode(body, partial(Service.decode, key.id))
@@ -229,9 +247,11 @@ class Catalog:
                 listings.put_service(id, key.id, service, self.external.manifests(key))
             case Part.CHECK:
                 check = _decode(body, partial(Check.decode, key.id))
-                listings.put_check(id, key.id, check, external_token(check), is_lost=is_lost)
+                listings.put_check(id, key.id, check, external_token(check), is_lost=False)
             case Part.COORDINATE:
                 listings.put_coordinate(id, _decode(body, Coordinate.decode))
+        if self.losses:  # the node may stand in for a lost instance
+            self.losses.changed.set()
         if id not in self.nodes.external:
             listings.forget_if_empty(id)
 
@@ -240,15 +260,18 @@ class Catalog:
     def rebuild(self) -> None:
         """Catch up after the whole member list changed, and wake every blocking query."""
         self.nodes.rebuild()
-        owners = [id for id, facts in self.listings.nodes.items() if not facts.is_external] + self.external.owners()
-        owners += self.losses.owners()
+        owners = [id for id, facts in self.listings.nodes.items() if not facts.is_external]
+        owners += [*self.external.owners(), *self._collisions.deferred, *self.losses.owners()]
+        owners += [id for store in self.records for id in store.owners()]
         others = (id for id in dict.fromkeys(owners) if id != self._membership.own_id)
         self.removals.add(removal for id in others for removal in self._removals_of(id))
 
     def _removals_of(self, owner: MemberId) -> Iterator[Removal]:
         """Yield a removal for each fact of a member. The IDs are copied because facts can arrive between removals."""
         remove = partial(partial, self._remove, owner)
-        yield from (remove(key.encode()) for key in self.external.keys_of(owner))
+        external = (*self.external.keys_of(owner), *self._collisions.deferred.get(owner, ()))
+        yield from (remove(key.encode()) for key in external)
+        yield from (remove(key) for store in self.records for key in store.keys_of(owner))
         facts = self.of(owner)
         yield from (remove(service_key(id)) for id in tuple(facts.services))
         yield from (remove(check_key(id)) for id in tuple(facts.checks))

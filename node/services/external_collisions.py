@@ -1,88 +1,137 @@
-"""Separates the external nodes of two datacenters that were registered under the same keys.
+"""Separates the external nodes of two datacenters that were registered under the same plain keys.
 
-This happens when clusters join, because each used the plain keys. The datacenter with the newest entry for the node
-itself keeps the keys, and the holders in the other one move their entries to scoped keys.
+This happens when clusters join. Each plain entry has an *origin*, the scope of the datacenter in which its node was
+first registered. Before a node merges an entry of another origin, it moves the entries that it stores for that name to
+the scope of their own origin. Every member does that for itself, with the same result.
 
-Only a node's own entry names a datacenter. A member that holds just services or checks is assumed to have registered
-them for its own datacenter. It moves them first, because the collision is visible only until the node's entry moves.
+Releases up to 0.6.0 write no origin. It is inferred from the datacenter in the node's own entry, as its owner publishes
+it. Their other entries are assumed to belong to the stored node.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
-from shoal.node.services.external_entries import ExternalEntries
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
+from shoal.node.services.external_entries import ExternalEntries, publication_order
+from shoal.node.services.external_moves import origin_of, plan_copies, plan_tombstones
+from shoal.node.view.datacenters import datacenter_of
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, make_scope
+from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.swim.members.coverage import coverage
+from shoal.protocol.swim.members.large_values import lacks_capability
+from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.statement import SCOPES_EXTERNAL_NODES
 
 
-@dataclass(frozen=True, slots=True)
-class Collision:
-    """One node's keys, in use by several datacenters. Datacenter names are lowercase."""
+class ExternalCollisions:
+    """Sits between the catalog's facts and the entries."""
 
-    node: ExternalKey
-    claims: Mapping[MemberId, str]
-    """The datacenter in each holder's entry for the node."""
-    winner: str
-    members: Mapping[MemberId, str]
-    """The datacenter of each listed member."""
+    def __init__(self, entries: ExternalEntries, membership: Membership, datacenters: Callable[[], set[str]]) -> None:
+        """`datacenters` returns those that have a listed member."""
+        self.deferred: dict[MemberId, dict[ExternalKey, tuple[ExternalEntry, Manifest | None]]] = {}
+        """Entries without an origin, from members whose entry for the node itself may still be on its way."""
+        self._entries = entries
+        self._membership = membership
+        self._datacenters = datacenters
 
-    def move(
-        self,
-        entries: ExternalEntries,
-        own: Mapping[ExternalKey, ExternalEntry],
-        own_id: MemberId,
-        live: Collection[MemberId],
-    ) -> dict[ExternalKey, ExternalEntry | None]:
-        """Return the edit that moves a member's entries; empty if they stay, or if other members must move first."""
-        datacenter = self.claims.get(own_id) or self.members.get(own_id, "")
-        losers = {claim for holder, claim in self.claims.items() if holder in live} - {self.winner}
-        if datacenter not in losers:
-            return {}
-        helpers = {holder for holder in entries.owners_of(self.node) if holder in live and holder not in self.claims}
-        if own_id in self.claims and datacenter in map(self.members.get, helpers):
-            return {}
-        copies = entries.find(self.node.node, datacenter)
-        target = copies[0] if copies else entries.unused_key(self.node.node, datacenter)
-        keys = [key for key in own if (key.node, key.scope) == (self.node.node, self.node.scope)]
-        keys.sort(key=publication_order)
-        edit: dict[ExternalKey, ExternalEntry | None] = {}
-        for key in keys:
-            moved = replace(key, scope=target.scope)
-            newest = entries.newest(moved)
-            if newest is None or newest.written_at < own[key].written_at:
-                edit[moved] = own[key]
-        return edit | dict.fromkeys(keys)  # no tombstones, which would delete the other datacenter's entries
+    def restore(self, stored: Mapping[ExternalKey, ExternalEntry]) -> None:
+        """Merge the entries on disk, and give an origin to those of older releases."""
+        origins = {}
+        for key, entry in stored.items():
+            if key.part is Part.NODE and not key.scope:
+                datacenter = _datacenter_in(entry)
+                origins[key] = entry.origin or (b"" if datacenter is None else make_scope(datacenter))
+        for key in sorted(stored, key=publication_order):
+            entry = stored[key]
+            self._entries.merge(key, replace(entry, origin=entry.origin or origins.get(key.node_key, b"")))
 
+    def put(self, owner: MemberId, key: ExternalKey, entry: ExternalEntry | None, manifest: Manifest | None) -> None:
+        """Merge the entry that a member publishes, or record with None that it publishes none."""
+        self._forget_deferred(owner, key)
+        if entry is not None and not key.scope and self._entries.accepts(key, entry):
+            origin = entry.origin or self._infer_origin(owner, key, entry)
+            if origin is None:
+                self.deferred.setdefault(owner, {})[key] = entry, manifest
+                return
+            entry = replace(entry, origin=origin)
+            self._vacate_for(key, entry)
+        self._entries.put(owner, key, entry, manifest)
 
-def publication_order(key: ExternalKey) -> tuple[bool, bool]:
-    """Sort checks before their services and the node last, so that no instance appears without its checks."""
-    return key.part is Part.NODE, key.part is Part.SERVICE
+    def retry(self, owner: MemberId) -> None:
+        """Merge a member's deferred entries, if all its facts have arrived."""
+        if not self._is_behind(owner):
+            for key, (entry, manifest) in self.deferred.pop(owner, {}).items():
+                self.put(owner, key, entry, manifest)
 
+    def _forget_deferred(self, owner: MemberId, key: ExternalKey) -> None:
+        if owner in self.deferred:
+            self.deferred[owner].pop(key, None)
+            if not self.deferred[owner]:
+                del self.deferred[owner]
 
-def find_collision(
-    entries: ExternalEntries,
-    node: ExternalKey,
-    datacenters: Callable[[], Mapping[MemberId, str]],
-    reads_scopes: Callable[[MemberId], bool],
-) -> Collision | None:
-    """Return the collision on a node's keys, if there is one."""
-    held = entries.held(node)
-    if len({entry.body for entry in held.values()}) < 2:
+    def _vacate_for(self, key: ExternalKey, entry: ExternalEntry) -> None:
+        """Move the stored node away from its plain keys if an entry of another origin needs them."""
+        entries = self._entries
+        origin = origin_of(entries, key)
+        if not origin or entry.origin in (b"", origin) or (node := entries.node(key)) is None:
+            return
+        keys = [one for one in entries.registered_keys(key) if self._has_origin(one, origin)]
+        if not entry.body and key not in keys:
+            return
+        # A member elsewhere may have only some of the entries, and its tombstones would strand the others.
+        is_home = node.datacenter.lower() == self._datacenter_of(self._membership.own_id)
+        tombstones = plan_tombstones(entries, keys)
+        for moved_key, moved in plan_copies(entries, keys, origin).items():
+            entries.merge(moved_key, moved)
+        for old_key, tombstone in tombstones.items():
+            if is_home:
+                entries.merge(old_key, tombstone)
+            else:
+                entries.discard(old_key)
+
+    def _has_origin(self, key: ExternalKey, origin: bytes) -> bool:
+        entry = self._entries.get(key)
+        return entry is not None and entry.origin in (b"", origin)
+
+    # --- older releases -------------------------------------------------------------------------
+
+    def _infer_origin(self, owner: MemberId, key: ExternalKey, entry: ExternalEntry) -> bytes | None:
+        """Return the origin of an entry that has none; empty if it is unknown, and None if it may yet become known."""
+        claimed = _datacenter_in(entry) if key.part is Part.NODE else self._datacenter_claimed_by(owner, key)
+        origin = origin_of(self._entries, key)
+        node = self._entries.node(key)
+        if node is None:
+            return origin or (b"" if claimed is None else make_scope(claimed))
+        member = self._membership.get(owner)
+        if member is None or lacks_capability(member, SCOPES_EXTERNAL_NODES):  # it replaces a node on purpose
+            return origin
+        home = node.datacenter.lower()
+        if claimed is None:
+            return None if self._datacenter_of(owner) != home and self._is_behind(owner) else origin
+        # If either has no members, the datacenter was renamed.
+        is_other_site = claimed != home and {claimed, home} <= {name.lower() for name in self._datacenters()}
+        return make_scope(claimed) if is_other_site else origin
+
+    def _datacenter_claimed_by(self, owner: MemberId, key: ExternalKey) -> str | None:
+        fact = self._membership.facts.get(owner, key.node_key.encode())
+        with suppress(MalformedMessage):
+            return None if fact is None else _datacenter_in(ExternalEntry.decode(fact.value))
         return None
-    claims = {}
-    for holder, entry in held.items():
-        with suppress(MalformedMessage):  # a tombstone names no datacenter
-            claims[holder] = ExternalNode.decode(entry.body).datacenter.lower()
-    # An older release replaces a node on purpose, and relies on the services that it already has.
-    winner = next(filter(reads_scopes, entries.holders(node)), None)
-    if winner is None or winner not in claims:
+
+    def _datacenter_of(self, id: MemberId) -> str:
+        member = self._membership.get(id)
+        return "" if member is None else datacenter_of(member).lower()
+
+    def _is_behind(self, id: MemberId) -> bool:
+        member = self._membership.get(id)
+        return member is not None and member.is_live and coverage(self._membership.facts, member.record).is_behind
+
+
+def _datacenter_in(entry: ExternalEntry) -> str | None:
+    """Return the lowercase datacenter in a node's own entry; None for a tombstone."""
+    try:
+        return ExternalNode.decode(entry.body).datacenter.lower()
+    except MalformedMessage:
         return None
-    others = set(claims.values()) - {claims[winner]}
-    if not others:
-        return None
-    members = datacenters()
-    if others.isdisjoint(members.values()):  # the datacenter was renamed
-        return None
-    return Collision(node, claims, claims[winner], members)

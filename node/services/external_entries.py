@@ -1,166 +1,230 @@
-"""The entries for external nodes that all members publish, merged by last-writer-wins.
+"""The entries of external nodes, as records of the cluster (`node.records`). The newest entry under each key wins.
 
-Several members may publish an entry under the same key. The newest one wins, and ties go to the member with the larger
-ID, so members that have received the same entries list the same nodes.
+Every node stores the entries of all datacenters, and the members of an external node's own datacenter carry them. A
+tombstone stays until a horizon replaces it (`external_horizons`), however old it is.
+
+Each service is published with a manifest of all its known checks, whichever member carries them
+(`protocol.catalog.manifest`), and is published again when they change.
 """
 
-from bisect import bisect_left, insort
-from collections.abc import Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
-from itertools import count, islice
+from dataclasses import replace
+from itertools import count
+from typing import Final
 
 import trio
 
+from shoal.node.records.ranking import Placement, ring_position
+from shoal.node.records.store import CARRIERS, RecordStore
+from shoal.node.services.external_horizons import Horizons
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, make_scope
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
+from shoal.protocol.catalog.parts import published_size
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.text import fold_name
 
-AHEAD_MAX_MS = 100 * 365 * 86_400 * 1_000
-"""Entries dated more than a century ahead are ignored, so that a later timestamp always exists."""
-MANIFESTS_MAX = 8
-"""How many holders' manifests are considered for one service. Each takeover adds a holder."""
+REGISTERED_MAX: Final = 65_536
+REGISTERED_SIZE_MAX: Final = 128 * 1_024 * 1_024
+"""The limits of the whole catalog. Writes are rejected before that, so these only bound what a faulty member adds."""
+TOMBSTONES_TOTAL_MAX: Final = 131_072
+"""The same for the tombstones of all scopes. One that deregisters a stored entry is always admitted."""
+MANIFESTS_MAX: Final = 8
+"""How many carriers' manifests are considered for one service."""
 
 
-class ExternalEntries:
-    """All members' entries, indexed by key, by holder and by node."""
+class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
+    """The newest entries, indexed by node and by name."""
 
-    def __init__(self) -> None:
-        self._entries: dict[ExternalKey, dict[MemberId, ExternalEntry]] = {}
-        self._ranks: dict[ExternalKey, list[tuple[int, MemberId]]] = {}
-        """The timestamp and holder of each entry, sorted so that the winner is last."""
-        self._keys: dict[MemberId, dict[ExternalKey, None]] = {}
-        self._nodes: dict[MemberId, dict[ExternalKey, None]] = {}
-        """Keys by node."""
-        self._named: dict[str, dict[ExternalKey, None]] = {}
-        """The keys of the nodes' own entries, by lowercase name."""
-        self._manifests: dict[tuple[ExternalKey, MemberId], Manifest] = {}
-        """The manifest that each holder publishes for a service."""
-        self._digests: dict[MemberId, CheckDigests] = {}
-        """Digests of the winning checks, by node."""
+    def __init__(self, horizons: Horizons, on_listing: Callable[[ExternalKey], None] = lambda _: None) -> None:
+        """`on_listing` is called when the body of an entry has changed, and when a service may have new manifests."""
+        super().__init__()
+        self.horizons = horizons
+        self.registered_count = 0
+        self.registered_size = 0
+        """How many entries are not tombstones, and their size as facts in bytes."""
+        self.tombstone_counts: Counter[bytes] = Counter()
+        """By scope."""
         self.changed = trio.Event()
-        """Set when an entry changes, or a member joins, fails or leaves. The external registry resets it."""
-        self.holder_lost = trio.Event()
-        """Set when a member that holds entries fails or leaves. The external registry resets it."""
+        """Set when an entry changes, or a member joins, fails or leaves. `ExternalPlacement` resets it."""
+        self._on_listing = on_listing
+        self._nodes: dict[ExternalKey, dict[ExternalKey, None]] = {}
+        """The keys of the registered entries, by the key of their node."""
+        self._services: dict[ExternalKey, dict[ExternalKey, None]] = {}
+        """The same for services alone."""
+        self._named: dict[str, dict[ExternalKey, ExternalNode]] = {}
+        """The registered nodes, by lowercase name."""
+        self._manifests: dict[tuple[ExternalKey, MemberId], Manifest] = {}
+        """The manifest that each carrier publishes for a service."""
+        self._digests: dict[ExternalKey, CheckDigests] = {}
+        """Digests of the checks, by the key of their node."""
 
-    def __bool__(self) -> bool:
-        """Return whether any member publishes an entry."""
-        return bool(self._entries)
+    # --- the kind -------------------------------------------------------------------------------
+
+    def encode_key(self, key: ExternalKey) -> bytes:
+        """Return the key of an entry's fact."""
+        return key.encode()
+
+    def encode(self, record: ExternalEntry) -> bytes:
+        """Return the value of its fact."""
+        return record.encode()
+
+    def supersedes(self, record: ExternalEntry, other: ExternalEntry) -> bool:
+        """Return whether an entry was written after another."""
+        return record is not other and record.rank > other.rank
+
+    def admits(self, key: ExternalKey, record: ExternalEntry) -> bool:
+        """Reject what a horizon has made void, and a new key beyond the limits."""
+        if self.horizons.is_void(key, record):
+            return False
+        if self.body(key):
+            return True
+        if record.body:
+            return self.registered_count < REGISTERED_MAX and self.registered_size < REGISTERED_SIZE_MAX
+        return len(self) - self.registered_count < TOMBSTONES_TOTAL_MAX
+
+    def is_minor(self, key: ExternalKey, before: ExternalEntry, after: ExternalEntry) -> bool:
+        """Return whether a change is one that a monitor may repeat without end: an output, a coordinate, or nothing."""
+        if not (before.body and after.body):
+            return False
+        if before.body == after.body or key.part is Part.COORDINATE:
+            return True
+        if key.part is not Part.CHECK:
+            return False
+        try:
+            check = Check.decode(key.id, after.body)
+            return replace(Check.decode(key.id, before.body), output=check.output) == check
+        except MalformedMessage:
+            return False
+
+    def carriers_wanted(self, record: ExternalEntry) -> int:
+        """Return 1 for a tombstone, because no lookup fails while a newcomer waits for one."""
+        return CARRIERS if record.body else 1
+
+    def placement(self, key: ExternalKey) -> Placement:
+        """Keep the entries of a node together, in its datacenter."""
+        node = self.node(key)
+        return Placement(ring_position(key.node.encode()), "" if node is None else node.datacenter.lower())
+
+    def metadata(self, key: ExternalKey) -> bytes:
+        """Return the manifest of a service from the checks that this node knows."""
+        if key.part is not Part.SERVICE or not self.body(key):
+            return b""
+        digests = self._digests.get(key.node_key) or CheckDigests()
+        return Manifest(digests.external_digest(key.id), digests.status(key.id)).encode()
+
+    # --- changes --------------------------------------------------------------------------------
 
     def put(
         self, owner: MemberId, key: ExternalKey, entry: ExternalEntry | None, manifest: Manifest | None = None
-    ) -> bool:
-        """Store a member's entry, or remove it with None. Return whether the winning body changed."""
-        before = self.body(key)
+    ) -> None:
+        """Like `put_copy`, with the manifest that the member publishes for a service."""
+        if entry is None or manifest is None:
+            self._manifests.pop((key, owner), None)
+        else:
+            self._manifests[key, owner] = manifest
+        body = self.body(key)
+        self.put_copy(owner, key, entry)
+        if key.scope and key.part is Part.NODE:  # its carriers decide whether it has to move
+            self.changed.set()
+        if key.part is Part.SERVICE and body and body == self.body(key):
+            self._on_listing(key)
+
+    def _handle_replaced(self, key: ExternalKey, before: ExternalEntry | None, after: ExternalEntry | None) -> None:
+        self._count(key, before, -1)
+        self._count(key, after, 1)
         self.changed.set()
-        self._remove(owner, key)
-        if entry is not None:
-            self._entries.setdefault(key, {})[owner] = entry
-            insort(self._ranks.setdefault(key, []), (entry.written_at, owner))
-            self._keys.setdefault(owner, {})[key] = None
-            self._nodes.setdefault(key.node_id, {})[key] = None
-            if key.part is Part.NODE:
-                self._named.setdefault(key.node, {})[key] = None
-            if manifest is not None:
-                self._manifests[key, owner] = manifest
-        is_changed = self.body(key) != before
-        if is_changed and key.part is Part.CHECK:
-            self._update_digests(key)
-        return is_changed
+        old_body = b"" if before is None else before.body
+        body = self.body(key)
+        if body == old_body:
+            return
+        if bool(body) != bool(old_body):
+            self._index(key, is_registered=bool(body))
+        if key.part is Part.NODE:
+            self._update_node(key, body)
+        elif key.part is Part.CHECK:
+            self._update_digests(key, body)
+        self._on_listing(key)
 
-    def _update_digests(self, key: ExternalKey) -> None:
-        check = None
-        with suppress(MalformedMessage):
-            check = Check.decode(key.id, self.body(key))
-        digests = self._digests.setdefault(key.node_id, CheckDigests())
-        digests.put(key.id, check, external_token(check))
-        if not digests:
-            del self._digests[key.node_id]
-
-    def _remove(self, owner: MemberId, key: ExternalKey) -> None:
-        held = self._entries.get(key, {})
-        entry = held.pop(owner, None)
+    def _count(self, key: ExternalKey, entry: ExternalEntry | None, change: int) -> None:
         if entry is None:
             return
-        self._manifests.pop((key, owner), None)
-        ranks = self._ranks[key]
-        del ranks[bisect_left(ranks, (entry.written_at, owner))]
-        discard_from(self._keys, owner, key)
-        if not held:
-            del self._entries[key], self._ranks[key]
-            discard_from(self._nodes, key.node_id, key)
-            if key.part is Part.NODE:
-                discard_from(self._named, key.node, key)
+        if entry.body:
+            self.registered_count += change
+            self.registered_size += change * entry_size(key, entry.body)
+            return
+        self.tombstone_counts[key.scope] += change
+        if not self.tombstone_counts[key.scope]:
+            del self.tombstone_counts[key.scope]
+        self.horizons.handle_tombstones(self.tombstone_counts[key.scope])
 
-    def owners(self) -> list[MemberId]:
-        """Return the members that hold an entry."""
-        return list(self._keys)
+    def _index(self, key: ExternalKey, *, is_registered: bool) -> None:
+        node_key = key.node_key
+        for index in (self._nodes, self._services) if key.part is Part.SERVICE else (self._nodes,):
+            if is_registered:
+                index.setdefault(node_key, {})[key] = None
+            else:
+                discard_from(index, node_key, key)
 
-    def keys_of(self, owner: MemberId) -> Iterable[ExternalKey]:
-        """Return the keys under which a member holds an entry."""
-        return tuple(self._keys.get(owner, ()))
+    def _update_node(self, key: ExternalKey, body: bytes) -> None:
+        named = self._named.setdefault(key.node, {})
+        named.pop(key, None)
+        with suppress(MalformedMessage):  # a tombstone
+            named[key] = ExternalNode.decode(body)
+        if not named:
+            del self._named[key.node]
 
-    def owners_of(self, node: ExternalKey) -> set[MemberId]:
-        """Return the members that hold any entry of a node."""
-        return {owner for key in self._nodes.get(node.node_id, ()) for owner in self._entries[key]}
+    def _update_digests(self, key: ExternalKey, body: bytes) -> None:
+        check = None
+        with suppress(MalformedMessage):
+            check = Check.decode(key.id, body)
+        node_key = key.node_key
+        digests = self._digests.setdefault(node_key, CheckDigests())
+        before = digests.put(key.id, check, external_token(check))
+        if not digests:
+            del self._digests[node_key]
+        scopes = (None if before is None else before.scope, None if check is None else check.service_id)
+        if before is not None and check is not None and (before.scope, before.status) == (scopes[1], check.status):
+            return
+        for service in self.services_of(key):
+            if service.id in scopes or "" in scopes:  # a node check is in the manifest of every service
+                self.on_change(service)
 
-    def held(self, key: ExternalKey) -> Mapping[MemberId, ExternalEntry]:
-        """Return each member's entry under a key, including those that have been replaced."""
-        return self._entries.get(key, {})
-
-    def newest(self, key: ExternalKey) -> ExternalEntry | None:
-        """Return the winning entry. An empty body is a tombstone."""
-        ranks = self._ranks.get(key)
-        return None if ranks is None else self._entries[key][ranks[-1][1]]
+    # --- queries --------------------------------------------------------------------------------
 
     def body(self, key: ExternalKey) -> bytes:
-        """Return the winning body; empty if nothing is registered."""
-        entry = self.newest(key)
+        """Return the body of the newest entry; empty if nothing is registered."""
+        entry = self.get(key)
         return b"" if entry is None else entry.body
 
-    def registered_at(self, key: ExternalKey) -> int:
-        """Return the timestamp of the winning entry; -1 if nothing is registered."""
-        entry = self.newest(key)
-        return entry.written_at if entry is not None and entry.body else -1
-
-    def holders(self, key: ExternalKey) -> Iterator[MemberId]:
-        """Yield the members that publish the winning entry."""
-        newest = self.newest(key)
-        for written_at, owner in reversed(self._ranks.get(key, ())):
-            if newest is None or written_at != newest.written_at:
-                return
-            if self._entries[key][owner] == newest:
-                yield owner
-
-    def compute_manifest(self, key: ExternalKey) -> Manifest:
-        """Return the manifest of a service from the checks that this node knows."""
-        digests = self._digests.get(key.node_id) or CheckDigests()
-        return Manifest(digests.external_digest(key.id), digests.status(key.id))
+    def node(self, key: ExternalKey) -> ExternalNode | None:
+        """Return the node that an entry belongs to, if it is registered."""
+        return self._named.get(key.node, {}).get(key.node_key)
 
     def manifests(self, key: ExternalKey) -> tuple[Manifest, ...]:
-        """Return the manifests that the holders of a service publish; none if one of them runs an older release."""
-        found = [self._manifests.get((key, owner)) for owner in islice(self.holders(key), MANIFESTS_MAX)]
+        """Return the manifests that the carriers of a service publish; none if one of them runs an older release."""
+        found = [self._manifests.get((key, owner)) for owner in self.holders(key)[-MANIFESTS_MAX:]]
         return () if None in found else tuple(filter(None, found))
 
     def registered_keys(self, node: ExternalKey) -> list[ExternalKey]:
         """Return the keys of everything that is registered for a node, including the node itself."""
-        return [key for key in self._nodes.get(node.node_id, ()) if self.body(key)]
+        return list(self._nodes.get(node.node_key, ()))
 
-    def keys(self) -> Iterable[ExternalKey]:
-        """Return all keys under which a member holds an entry."""
-        return tuple(self._entries)
+    def services_of(self, node: ExternalKey) -> list[ExternalKey]:
+        """Return the keys of a node's services."""
+        return list(self._services.get(node.node_key, ()))
+
+    def nodes(self) -> list[ExternalKey]:
+        """Return the keys of all registered nodes."""
+        return [key for named in self._named.values() for key in named]
 
     def nodes_named(self, name: str) -> dict[ExternalKey, ExternalNode]:
         """Return the registered nodes of a name in all datacenters, ordered by scope."""
-        found = {}
-        for key in sorted(self._named.get(fold_name(name), ()), key=lambda key: key.scope):
-            if body := self.body(key):
-                with suppress(MalformedMessage):
-                    found[key] = ExternalNode.decode(body)
-        return found
+        return dict(sorted(self._named.get(fold_name(name), {}).items(), key=lambda item: item[0].scope))
 
     def find(self, name: str, datacenter: str) -> list[ExternalKey]:
         """Return the copies of a node in a datacenter, plain keys first."""
@@ -170,3 +234,13 @@ class ExternalEntries:
         """Return a datacenter's first scoped key for a name that is free. A renamed datacenter keeps its scope."""
         keys = (ExternalKey(fold_name(name), Part.NODE, scope=make_scope(datacenter, attempt)) for attempt in count())
         return next(key for key in keys if not self.body(key))
+
+
+def entry_size(key: ExternalKey, body: bytes) -> int:
+    """Return about how many bytes an entry takes as a fact; 0 for a tombstone."""
+    return published_size(key.encode(), body) if body else 0
+
+
+def publication_order(key: ExternalKey) -> tuple[bool, bool]:
+    """Sort checks before their services and the node last, so that no instance appears without its checks."""
+    return key.part is Part.NODE, key.part is Part.SERVICE

@@ -9,10 +9,11 @@ A node is identified by its name and by the datacenter in its own entry. All its
     several datacenters, now or earlier         scoped, so that two sites cannot pick the same keys
     a partial view                              scoped, unless older members are in the only datacenter
 
-When the cluster changes, the member that holds a scoped node moves it to the plain keys if this table calls for them.
-It also merges two copies that were registered at the same time in one datacenter.
+When the cluster changes, the carriers of a scoped node move it to the plain keys if this table calls for them. They
+also merge two copies that were registered at the same time in one datacenter.
 
-A site that has been reaped may only be cut off, so a node never forgets that it has seen several datacenters.
+A site that has been reaped may only be cut off, so a node never forgets that it has seen several datacenters, and
+passes that on together with the scoped nodes (`multi_site`).
 """
 
 import logging
@@ -23,13 +24,13 @@ import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.external_collisions import publication_order
-from shoal.node.services.external_registry import RECONCILE_INTERVAL_S, ExternalRegistry
-from shoal.node.services.external_rename import ExternalRename
+from shoal.node.services.external_moves import plan_copies, plan_tombstones
+from shoal.node.services.external_registry import ExternalRegistry
+from shoal.node.services.external_rename import RECONCILE_INTERVAL_S, ExternalRename
 from shoal.node.storage.external import ExternalStore
 from shoal.node.view.completeness import Completeness
 from shoal.node.view.datacenters import datacenter_of
-from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part
+from shoal.protocol.catalog.external import ExternalKey, Part
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.swim.members.large_values import (
     NAMES_SHOWN_MAX,
@@ -97,6 +98,13 @@ class ExternalPlacement:
             return plain
         return self._entries.unused_key(name, datacenter)
 
+    def keys_to_deregister(self, keys: list[ExternalKey]) -> list[ExternalKey]:
+        """Add the plain keys to which a host that misses the deregistration of some scoped keys might move them."""
+        if self._is_multi_site:
+            return keys
+        plain = [replace(key, scope=b"") for key in keys if key.scope]
+        return keys + [key for key in plain if self._entries.node(key) is None]
+
     def _needs_plain_keys(self) -> bool:
         self._record_datacenters()
         has_older_members = bool(older_members(self._membership, SCOPES_EXTERNAL_NODES))
@@ -105,7 +113,7 @@ class ExternalPlacement:
         return not self._is_multi_site or has_older_members
 
     def _record_datacenters(self) -> None:
-        if not self._is_multi_site and len(self._datacenters()) > 1:
+        if not self._is_multi_site and (self._catalog.multi_site or len(self._datacenters()) > 1):
             self._is_multi_site = True
             self._store.put_is_multi_site()
 
@@ -115,7 +123,7 @@ class ExternalPlacement:
     # --- changes of the cluster -----------------------------------------------------------------
 
     def warn_if_older(self, change: Change) -> None:
-        """Log this node's external nodes that a member that has just joined or restarted will not be able to see."""
+        """Log which of the nodes that this node carries a member that has just joined or restarted cannot see."""
         member = self._membership.get(change.id)
         if member is None or not lacks_capability(member, SCOPES_EXTERNAL_NODES):
             return
@@ -134,10 +142,12 @@ class ExternalPlacement:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._rename.run)
             while True:
-                changed = self._entries.changed
+                changed = self._entries.changed = trio.Event()
                 self._record_datacenters()
                 if self._entries:
                     self._rename.remember_peers()
+                if self._is_multi_site and not self._catalog.multi_site and self._has_scoped_nodes():
+                    self._catalog.multi_site.set()
                 if not self._registry.scoped_nodes():
                     await changed.wait()
                 else:
@@ -146,8 +156,11 @@ class ExternalPlacement:
                         await changed.wait()
                 await trio.sleep(RECONCILE_INTERVAL_S)
 
+    def _has_scoped_nodes(self) -> bool:
+        return any(key.scope for key in self._entries.nodes())
+
     async def consolidate(self) -> None:
-        """Move this node's scoped nodes that have another copy, or that belong under the plain keys."""
+        """Move the scoped nodes that this node carries if they have another copy, or belong under the plain keys."""
         needs_plain_keys = self._needs_plain_keys()
         for source in self._registry.scoped_nodes():
             await yield_if_busy()
@@ -155,20 +168,10 @@ class ExternalPlacement:
                 nodes = self._entries.nodes_named(source.node)
                 if source not in nodes:
                     continue
-                node = nodes[source]
-                target = self.find(source.node, node.datacenter)[0]
+                target = self.find(source.node, nodes[source].datacenter)[0]
                 if len(nodes) == 1 and needs_plain_keys:
                     target = replace(source, scope=b"")
                 if target != source:
-                    await self._registry.try_move(source.node, self._move(source, target, node))
-
-    def _move(self, source: ExternalKey, target: ExternalKey, node: ExternalNode) -> dict[ExternalKey, bytes]:
-        """Return the edit that moves a node's entries to other keys. Of two registrations, the newer one is kept."""
-        keys = self._entries.registered_keys(source)
-        keys.sort(key=publication_order)
-        bodies = {}
-        for key in keys:
-            moved = replace(key, scope=target.scope)
-            if self._entries.registered_at(key) > self._entries.registered_at(moved):
-                bodies[moved] = node.encode() if key == source else self._entries.body(key)
-        return bodies | dict.fromkeys(reversed(keys), b"")
+                    keys = self._entries.registered_keys(source)
+                    edit = plan_copies(self._entries, keys, target.scope) | plan_tombstones(self._entries, keys)
+                    await self._registry.try_move(source.node, edit)

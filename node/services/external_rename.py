@@ -19,13 +19,15 @@ import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.external_registry import RECONCILE_INTERVAL_S, ExternalRegistry
+from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.storage.external import ExternalStore
 from shoal.node.view.completeness import Completeness
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 
+RECONCILE_INTERVAL_S = 1.0
+"""Rate limit for passes over all nodes, because membership can change constantly."""
 RENAME_WINDOW_S = 600
 """Once live members have stayed in the former datacenter for this long, this host counts as moved."""
 PEERS_MAX = 64
@@ -68,7 +70,7 @@ class ExternalRename:
 
     def _guess_datacenter(self) -> str:
         """Older releases do not store their datacenter. If all their external nodes are in one, assume that one."""
-        stored = self._registry.stored_datacenters()
+        stored = {node.datacenter.lower() for node in self._catalog.nodes.external.values()}
         return stored.pop() if len(stored) == 1 else self._datacenter
 
     @property
@@ -162,6 +164,8 @@ class ExternalRename:
                     _log.warning("external node %a stays in %s: %s has that name", name, self._former, self._datacenter)
                     continue
                 bodies = {key: replace(nodes[key], datacenter=self._datacenter).encode() for key in sources}
-                if not await self._registry.try_move(name, bodies):
+                if name == names[-1]:  # in the same transaction, or a crash would leave this node under the old name
+                    self._store.put_datacenter(self._datacenter)
+                if not await self._registry.try_save(name, bodies):
                     return False
         return True

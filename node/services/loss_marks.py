@@ -1,11 +1,13 @@
-"""This node's own reapings and dismissals (`protocol.catalog.loss`). They are stored, and expire after `reap_after`.
+"""The reapings and dismissals that this node makes (`protocol.catalog.loss`). They expire after `reap_after`.
 
 A loss matters only while no instance in its datacenter stands in for it. But it must also not reappear when the service
 is retired later. So a node that has such an instance dismisses the loss, and takes over the duty to report one.
+
+Every node stores the resulting records (`loss_records`). The marks are stored here too, where 0.6.0 reads them.
 """
 
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import chain
 from random import Random
@@ -15,9 +17,9 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.process.periodic import until_due_s
+from shoal.node.records.outbox import Outbox
 from shoal.node.runtime.host import wall_time
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.losses import Loss
 from shoal.node.services.publisher import Publish, try_publish
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import Edit
@@ -26,21 +28,22 @@ from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import maintenance_id
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.loss import (
-    DISMISSED,
     REAPING_PREFIX,
+    Loss,
     Reaping,
     dismissal_key,
     reaping_key,
     required_tags_of,
 )
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.error import MalformedMessage
+from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.swim.engine import Engine
+from shoal.protocol.ulid import MemberId
 
 MARKS_MAX: Final = 2_048
-"""Beyond this, the oldest is forgotten."""
-ROUTINE_DISMISSALS_MAX: Final = 1_024
-"""With this many marks, only an operator's dismissals are added. A crash loop must not push out the reapings."""
+"""Beyond this, the oldest is forgotten: a dismissal if there is one, because it is also a record."""
+ROUTINE_DISMISSALS_MAX: Final = 3_072
+"""With this many dismissals in the cluster, only an operator's are added. A crash loop must not push those out."""
 CHECK_EVERY_S: Final = 30.0
 DELAY_PER_NODE_S: Final = 0.1
 """The nodes that have a service wait up to this long for each of them, so that usually only one dismisses a loss."""
@@ -52,15 +55,9 @@ class LossMarks:
     """Publishes this node's reapings, and dismisses the losses of services that are back or were deregistered."""
 
     def __init__(
-        self,
-        engine: Engine,
-        catalog: Catalog,
-        state: State,
-        publish: Publish,
-        rng: Random,
-        unix_time: Callable[[float], float],
+        self, engine: Engine, catalog: Catalog, state: State, outbox: Outbox, publish: Publish, rng: Random
     ) -> None:
-        self._unix_time = unix_time
+        self._outbox = outbox
         self._engine = engine
         self._catalog = catalog
         self._losses = catalog.losses
@@ -77,12 +74,11 @@ class LossMarks:
         """Publish the stored marks."""
         self._expire()
         self._save()
-        for key, (value, _) in self._marks.items():
-            try_publish(self._publish, key, value)
-
-    def pending(self, service: str | None = None) -> Iterator[list[Loss]]:
-        """Yield each member's losses that have been neither dismissed nor forgotten: all, or those of one service."""
-        return self._losses.pending(self._forgotten_before, self._unix_time, service)
+        for key, (value, at) in self._marks.items():
+            if key.startswith(REAPING_PREFIX):
+                try_publish(self._publish, key, value)
+            elif self._losses.dismissals.merge(key, int(at * 1_000)):  # 0.6.0 stores no records
+                self._carry(key)
 
     @property
     def _forgotten_before(self) -> float:
@@ -95,7 +91,7 @@ class LossMarks:
         for id, service in edit.services.items():
             if service is not None:
                 if self._marks and self._reaped_tags(service.name.lower()) <= required_tags_of(service):
-                    self._remove(reaping_key(service.name.lower()))
+                    self._end_reaping(service.name.lower())
             elif (before := self._own_services.get(id)) is not None:
                 self._handle_removal(before.value, is_reaped=edit.is_reaping)
         self._save()
@@ -112,7 +108,17 @@ class LossMarks:
             self._dismiss(loss for loss in self._local(service) if loss.required_tags <= tags)
         elif maintenance_id(instance.id) not in self._catalog.of(own_id).checks:
             reaping = Reaping(service, instance.id, unix_ms(), tags | self._reaped_tags(service))
+            self._end_reaping(service)
             self._put(reaping_key(service), reaping.encode())
+            try_publish(self._publish, reaping_key(service), reaping.encode())
+
+    def _end_reaping(self, service: str) -> None:
+        """Delete and dismiss this node's reaping of a service, if it has one."""
+        with suppress(KeyError, MalformedMessage):
+            value, _ = self._marks[reaping_key(service)]
+            at_ms = Reaping.decode(value).at_ms
+            self._put_dismissal(dismissal_key(self._engine.context.own_id, service, at_ms), at_ms)
+        self._remove(reaping_key(service))
 
     def _reaped_tags(self, service: str) -> frozenset[str]:
         """Return the tags that this node's reaping of a service requires, if it has one."""
@@ -122,25 +128,44 @@ class LossMarks:
         return frozenset()
 
     async def retire(self, text: str) -> bool:
-        """Dismiss a lost service of this datacenter, given its name or an instance's ID. Return whether there was one.
+        """Dismiss a lost service, given its name or an instance's ID. Return whether there was one.
+
+        It must be in this datacenter, or in one that has no live member to ask.
 
         Raises:
             StoreError: the write failed. The service is retired until the next restart.
         """
-        losses = self._local()
-        names = {loss.service for loss in losses if text == loss.instance_id or text.lower() == loss.service}
-        lost = {loss.service for loss in losses if loss.service in names and not self._has_stand_in(loss)}
-        if not lost:
+        losses = self._find_lost(text, self._local()) or self._find_lost(text, self._without_agents())
+        if not losses:
             return False
-        self._dismiss(loss for loss in losses if loss.service in lost)
+        self._dismiss(losses)
         self._save()
-        _log.info("retired the lost service %s", ", ".join(map(ascii, sorted(lost))))
+        _log.info("retired the lost service %s", ", ".join(map(ascii, sorted({loss.service for loss in losses}))))
         await self._state.flush("the lost service was retired")
         return True
 
-    def _has_stand_in(self, loss: Loss) -> bool:
+    def _find_lost(self, text: str, losses: list[Loss]) -> list[Loss]:
+        """Return all losses of the services that a text names, and that have no instance to stand in for one."""
+        names = {loss.service for loss in losses if text == loss.instance_id or text.lower() == loss.service}
+        lost = {loss.service for loss in losses if loss.service in names and not self._stand_ins(loss)}
+        return [loss for loss in losses if loss.service in lost]
+
+    def _without_agents(self) -> list[Loss]:
+        losses = list(chain.from_iterable(self._losses.pending()))
+        deserted = {name for name in {loss.datacenter for loss in losses} if not self._catalog.alive_in(name)}
+        return [loss for loss in losses if loss.datacenter in deserted]
+
+    def _stand_ins(self, loss: Loss) -> list[MemberId]:
         ids = (id for id in self._catalog.shown_ids(loss.service) if self._catalog.datacenter_of(id) == loss.datacenter)
-        return any(self._losses.stands_in(id, loss.service, loss.required_tags) for id in ids)
+        return [id for id in ids if self._losses.stands_in(id, loss.service, loss.required_tags)]
+
+    def retire_member(self, id: MemberId, *, is_pruned: bool) -> None:
+        """Dismiss the losses of a member that an operator forces to leave. After an error, that takes a prune."""
+        member = self._engine.membership.get(id)
+        if is_pruned or member is None or not member.record.left_on_error:
+            losses = chain(self._losses.records.current(), *self._losses.pending())
+            self._dismiss(loss for loss in losses if loss.owner == id != self._engine.context.own_id)
+            self._save()
 
     # --- dismissing and expiring ----------------------------------------------------------------
 
@@ -153,11 +178,24 @@ class LossMarks:
                 node_count = min(len(self._catalog.listings.by_name[loss.service]) for loss in superseded)
                 await trio.sleep(self._rng.uniform(0, min(DELAY_PER_NODE_S * node_count, CHECK_EVERY_S)))
             self._losses.changed = trio.Event()
-            capacity = max(0, ROUTINE_DISMISSALS_MAX - len(self._marks))
-            self._dismiss(self._superseded()[:capacity])
+            self._losses.update()
+            self._dismiss(self._superseded()[: self._capacity])
+            for loss in self._superseded_externally()[: self._capacity]:
+                self._losses.dismiss(loss.dismissal_key, loss.at_ms)  # as every member does, so carriers publish it
             self._expire()
             self._save()
             await trio.sleep(self._engine.context.settings.gossip_interval_s)  # a burst of changes shares one pass
+
+    @property
+    def _capacity(self) -> int:
+        return max(0, ROUTINE_DISMISSALS_MAX - len(self._losses.dismissals))
+
+    def _superseded_externally(self) -> list[Loss]:
+        """Return the losses that the instance of an external node stands in for."""
+        if not self._catalog.nodes.external:
+            return []
+        losses = {loss.dismissal_key: loss for loss in self._local()}.values()
+        return [loss for loss in losses if any(map(self._catalog.external_node, self._stand_ins(loss)))]
 
     def _superseded(self) -> list[Loss]:
         """Return other members' losses that this node's instances stand in for."""
@@ -170,16 +208,15 @@ class LossMarks:
 
     def _local(self, service: str | None = None) -> list[Loss]:
         """Return the pending losses in this node's datacenter."""
-        losses = list(chain.from_iterable(self.pending(service)))
+        losses = list(chain.from_iterable(self._losses.pending(service)))
         datacenter = self._datacenter if losses else ""  # there is none before the engine has started
         return [loss for loss in losses if loss.datacenter == datacenter]
 
     def _dismiss(self, losses: Iterable[Loss]) -> None:
         for loss in {loss.dismissal_key: loss for loss in losses}.values():  # a member's instances share one key
-            if loss.owner == self._engine.context.own_id:
+            self._put_dismissal(loss.dismissal_key, loss.at_ms)
+            if loss.owner == self._engine.context.own_id and loss.is_reaped:
                 self._remove(reaping_key(loss.service))
-            else:
-                self._put(loss.dismissal_key, DISMISSED)
 
     def _expire(self) -> None:
         """Remove the marks that are too old, and the reapings that another member has dismissed."""
@@ -197,18 +234,29 @@ class LossMarks:
 
     # --- storing --------------------------------------------------------------------------------
 
+    def _put_dismissal(self, key: bytes, lost_at_ms: int) -> None:
+        dismissals = self._losses.dismissals
+        self._losses.dismiss(key, lost_at_ms)
+        if (at_ms := dismissals.get(key)) is not None:
+            self._put(key, dismissals.encode(at_ms))
+            self._carry(key)
+
+    def _carry(self, key: bytes) -> None:
+        with suppress(InvalidRequest):  # the quota of facts is used up, and `Carriers` tries again
+            self._outbox.publish((self._losses.dismissals, key))
+
     def _put(self, key: bytes, value: bytes) -> None:
         self._marks.pop(key, None)
         if len(self._marks) >= MARKS_MAX:
-            self._remove(next(iter(self._marks)))
+            self._remove(min(self._marks, key=lambda key: key.startswith(REAPING_PREFIX)))
         self._marks[key] = (value, wall_time())
         self._is_unsaved = True
-        try_publish(self._publish, key, value)
 
     def _remove(self, key: bytes) -> None:
         if self._marks.pop(key, None) is not None:
             self._is_unsaved = True
-            try_publish(self._publish, key, None)
+            if key.startswith(REAPING_PREFIX):
+                try_publish(self._publish, key, None)
 
     def _save(self) -> None:
         """Queue one write for a batch of changes."""

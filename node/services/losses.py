@@ -1,83 +1,70 @@
-"""The losses that all members have published (`protocol.catalog.loss`). Lookups never see them."""
+"""The losses that all members have published (`protocol.catalog.loss`). Lookups never see them.
+
+What a member's own facts say about a loss is copied into a record of the cluster (`loss_records`), which outlives the
+member. Whatever ends the loss is likewise recorded as a dismissal, so that a host that was off cannot bring it back.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
 
 import trio
 
+from shoal.node.clock import unix_ms
+from shoal.node.runtime.host import wall_time
 from shoal.node.services.listings import Listings, NodeFacts
+from shoal.node.services.loss_records import Dismissals, LossRecords
 from shoal.node.services.topic_index import SERVICES
 from shoal.node.transport.driver import MembersChanged
 from shoal.node.view.datacenters import datacenter_of
-from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import maintenance_id
 from shoal.protocol.catalog.dns import METRICS_ID
-from shoal.protocol.catalog.loss import Reaping, dismissal_key, reaping_key, required_tags_of
+from shoal.protocol.catalog.loss import Loss, Reaping, dismissal_key, reaping_key, required_tags_of
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.swim.members.coverage import coverage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.values.evidence import LEFT_ON_ERROR_NOTE
 from shoal.protocol.ulid import MemberId
 
 
-class Loss(NamedTuple):
-    """An instance that went away although nobody deregistered it. Its service and datacenter are in lowercase."""
-
-    service: str
-    datacenter: str
-    instance_id: str
-    owner: MemberId
-    node: str
-    """The owner's name."""
-    at: float
-    """The Unix time."""
-    is_reaped: bool
-    """Otherwise its owner left on an error."""
-    dismissal_key: bytes
-    required_tags: frozenset[str]
-
-
 class Losses:
-    """Indexes the reapings, the dismissals and the members that left on an error. The fact store bounds its size."""
+    """Keeps the records in step with the reapings and the members that left on an error."""
 
     def __init__(self, membership: Membership, listings: Listings) -> None:
         self.changed = trio.Event()
         """Set by each change. Its only waiter replaces it."""
+        lifetime_s = membership.settings.reap_after_s
+        self.dismissals = Dismissals(lifetime_s, self._handle_dismissal)
+        self.records = LossRecords(lifetime_s, self.dismissals, self._report_change)
+        self.unix_time: Callable[[float], float] = lambda _: wall_time()
+        """Converts a time on the engine's clock."""
         self._membership = membership
         self._listings = listings
         self._reapings: dict[MemberId, dict[bytes, Reaping]] = {}
-        self._dismissals: dict[MemberId, dict[bytes, None]] = {}
-        self._dismissers: dict[bytes, dict[MemberId, None]] = {}
-        """The inverse of `_dismissals`."""
+        """The fact store bounds its size."""
         self._left_on_error: dict[MemberId, None] = {}
 
     def __bool__(self) -> bool:
-        """Return whether any member has a loss or a dismissal."""
-        return bool(self._reapings or self._dismissals or self._left_on_error)
+        """Return whether there is any loss or dismissal."""
+        return bool(self.records or self.dismissals or self._left_on_error)
 
     # --- inputs ---------------------------------------------------------------------------------
 
-    def put_reaping(self, owner: MemberId, key: bytes, reaping: Reaping) -> None:
-        """Add or replace a reaping."""
-        self._reapings.setdefault(owner, {})[key] = reaping
-        self._report_change()
-
-    def put_dismissal(self, owner: MemberId, key: bytes) -> None:
-        """Add a dismissal."""
-        self._dismissals.setdefault(owner, {})[key] = None
-        self._dismissers.setdefault(key, {})[owner] = None
-        self._report_change()
-
-    def remove(self, owner: MemberId, key: bytes) -> None:
-        """Remove a reaping or a dismissal."""
-        if key in self._dismissals.get(owner, ()):
-            discard_from(self._dismissals, owner, key)
-            discard_from(self._dismissers, key, owner)
-        elif self._reapings.get(owner, {}).pop(key, None) and not self._reapings[owner]:
+    def put_reaping(self, owner: MemberId, key: bytes, reaping: Reaping | None, *, is_lost: bool) -> None:
+        """Add or replace a member's reaping, or remove it with None. `is_lost` means that its owner did not."""
+        reapings = self._reapings.setdefault(owner, {})
+        before = reapings.pop(key, None)
+        if before is not None and before != reaping and not is_lost:
+            self.dismiss(dismissal_key(owner, before.service, before.at_ms), before.at_ms)
+        if reaping is not None:
+            reapings[key] = reaping
+            if (member := self._membership.get(owner)) is not None:
+                tags = reaping.required_tags
+                loss = _loss_on(member, reaping.service, reaping.instance_id, reaping.at_ms, tags, is_reaped=True)
+                self.records.merge(loss.key, loss)
+        if not reapings:
             del self._reapings[owner]
-        self._report_change()
 
     def handle_members_changed(self, effect: MembersChanged) -> None:
         """Follow the members that have left on an error."""
@@ -86,10 +73,42 @@ class Losses:
             member = self._membership.get(id)
             if member is not None and member.record.left_on_error:
                 self._left_on_error[id] = None
+                self._record_abandoned(member)
                 self._report_change()
             elif id in self._left_on_error:
                 del self._left_on_error[id]
                 self._report_change()
+        if self.records:
+            self._dismiss_ended()
+
+    def dismiss(self, key: bytes, lost_at_ms: int) -> None:
+        """Add a dismissal. Its carriers publish it, unless the caller does."""
+        self.dismissals.merge(key, max(unix_ms(), lost_at_ms))
+
+    def update(self) -> None:
+        """Record the losses whose facts have arrived late, and forget what has ended or expired."""
+        for member in filter(None, map(self._membership.get, self._left_on_error)):
+            self._record_abandoned(member)
+        self._dismiss_ended()
+        self.records.expire()
+        self.dismissals.expire()
+
+    def _record_abandoned(self, member: Member) -> None:
+        """Record the instances of a member that left on an error, once it is certain which it had deregistered."""
+        if not coverage(self._membership.facts, member.record).is_behind:
+            for loss in self._abandoned_by(member, None):
+                self.records.merge(loss.key, loss)
+
+    def _dismiss_ended(self) -> None:
+        for loss in self.records.current():
+            member = self._membership.get(loss.owner)
+            if member is not None and _has_ended(loss, member):
+                self.dismiss(loss.dismissal_key, loss.at_ms)
+
+    def _handle_dismissal(self, key: bytes) -> None:
+        if self.is_dismissed(key):
+            self.records.discard_dismissed(key)
+        self._report_change()
 
     def _report_change(self) -> None:
         self._listings.topics.touch((SERVICES,))
@@ -98,16 +117,16 @@ class Losses:
     # --- queries --------------------------------------------------------------------------------
 
     def owners(self) -> list[MemberId]:
-        """Return the members that have a reaping or a dismissal."""
-        return [*self._reapings, *self._dismissals]
+        """Return the members that have a reaping."""
+        return list(self._reapings)
 
     def keys_of(self, owner: MemberId) -> tuple[bytes, ...]:
-        """Return the keys of a member's reapings and dismissals."""
-        return (*self._reapings.get(owner, ()), *self._dismissals.get(owner, ()))
+        """Return the keys of a member's reapings."""
+        return tuple(self._reapings.get(owner, ()))
 
     def is_dismissed(self, key: bytes) -> bool:
-        """Return whether any member has published a dismissal."""
-        return key in self._dismissers
+        """Return whether any member has dismissed a loss."""
+        return self.dismissals.get(key) is not None
 
     def stands_in(self, node: MemberId, service: str, required_tags: frozenset[str], *, without: str = "") -> bool:
         """Return whether a node's instances would show an outage, as a loss with these required tags does.
@@ -128,42 +147,33 @@ class Losses:
         is_abandoned = member is not None and member.record.left_on_error and service.id != METRICS_ID
         return LEFT_ON_ERROR_NOTE if is_abandoned else ""
 
-    def pending(
-        self, reaped_since: float, unix_time: Callable[[float], float], service: str | None = None
-    ) -> Iterator[list[Loss]]:
-        """Yield each member's losses that nobody has dismissed, whether or not their services have other instances.
+    def pending(self, service: str | None = None) -> Iterator[list[Loss]]:
+        """Yield the losses that nobody has dismissed, whether or not their services have other instances.
 
-        The catalog may change between two members.
+        The catalog may change between two lists.
 
         Args:
-            reaped_since: Reapings before this Unix time are left out.
-            unix_time: Converts a time on the engine's clock.
             service: Only the losses of this service, in lowercase. A crash loop can leave thousands of others.
         """
+        if recorded := [loss for loss in self.records.current() if service in (None, loss.service)]:
+            yield [loss for loss in recorded if not self._was_retired(loss.owner)]
         owners = self._left_on_error if service is None else self._listings.by_name.get(service, {})
-        for id in dict.fromkeys((*self._reapings, *filter(self._left_on_error.__contains__, owners))):
+        for id in list(filter(self._left_on_error.__contains__, owners)):
             member = self._membership.get(id)
-            if member is None or (member.serf_status is Status.LEFT and not member.record.left_on_error):
-                continue  # it was retired, with all that it ran
-            losses = list(self._reaped_on(member, reaped_since, service))
-            if member.record.left_on_error:
-                losses += self._abandoned_by(member, unix_time(member.gone_at), service)
-            yield [loss for loss in losses if not self.is_dismissed(loss.dismissal_key)]
+            if member is not None and member.record.left_on_error:
+                losses = (loss for loss in self._abandoned_by(member, service) if self.records.get(loss.key) is None)
+                yield [loss for loss in losses if not self.is_dismissed(loss.dismissal_key)]
 
-    def _reaped_on(self, member: Member, since: float, service: str | None) -> Iterator[Loss]:
-        datacenter = datacenter_of(member).lower()
-        for reaping in self._reapings.get(member.id, {}).values():
-            at = reaping.at_ms / 1_000
-            if at >= since and service in (None, reaping.service):
-                key = dismissal_key(member.id, reaping.service, reaping.at_ms)
-                name, id, tags = reaping.service, reaping.instance_id, reaping.required_tags
-                yield Loss(name, datacenter, id, member.id, member.name, at, True, key, tags)
+    def _was_retired(self, id: MemberId) -> bool:
+        """Return whether a member is listed as left, with all that it ran. Older releases dismiss nothing for that."""
+        member = self._membership.get(id)
+        return member is not None and member.serf_status is Status.LEFT and not member.record.left_on_error
 
-    def _abandoned_by(self, member: Member, at: float, service: str | None) -> Iterator[Loss]:
+    def _abandoned_by(self, member: Member, service: str | None) -> Iterator[Loss]:
         facts = self._listings.nodes.get(member.id)
         if facts is None:
             return
-        datacenter = datacenter_of(member).lower()
+        at_ms = max(0, int(self.unix_time(member.gone_at) * 1_000))
         ids = facts.services if service is None else self._listings.by_name.get(service, {}).get(member.id, {})
         by_name: defaultdict[str, list[Service]] = defaultdict(list)
         for id in ids:
@@ -171,10 +181,22 @@ class Losses:
                 instance = facts.services[id].value
                 by_name[instance.name.lower()].append(instance)
         for name, instances in by_name.items():
-            key = dismissal_key(member.id, name, member.incarnation)
             tags = required_tags_of(*instances)  # one key dismisses them all
             for instance in instances:
-                yield Loss(name, datacenter, instance.id, member.id, member.name, at, False, key, tags)
+                yield _loss_on(member, name, instance.id, at_ms, tags, is_reaped=False)
+
+
+def _loss_on(member: Member, service: str, id: str, at_ms: int, tags: frozenset[str], *, is_reaped: bool) -> Loss:
+    datacenter = datacenter_of(member).lower()
+    return Loss(service, id, at_ms, tags, datacenter, member.id, member.name, member.incarnation, is_reaped)
+
+
+def _has_ended(loss: Loss, owner: Member) -> bool:
+    """Return whether the owner of a loss has since left cleanly, or has returned from its leave on an error."""
+    if not loss.is_reaped:
+        return owner.incarnation > loss.incarnation
+    has_left_cleanly = owner.record.has_left and not owner.record.left_on_error
+    return has_left_cleanly and owner.incarnation >= loss.incarnation
 
 
 def _is_in_maintenance(facts: NodeFacts, service_id: str) -> bool:

@@ -74,10 +74,8 @@ class NodeList:
         self.update_member(change.id)
         if self._membership.get(change.id) is None:
             self._listings.forget_if_empty(change.id)
-        if change.kind is not ChangeKind.UPDATE:  # external entries may have lost their last live holder
+        if change.kind is not ChangeKind.UPDATE:  # external nodes may need other keys now
             self._entries.changed.set()
-        if change.kind in (ChangeKind.FAILED, ChangeKind.LEAVE) and self._entries.keys_of(change.id):
-            self._entries.holder_lost.set()
 
     def handle_members_changed(self, effect: MembersChanged) -> None:
         """Apply changes that may have raised no event, such as this node's own leave."""

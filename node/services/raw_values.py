@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterable
 
 from shoal.node.services.publisher import Publish
 from shoal.protocol.catalog.check import CHECK_PREFIX
-from shoal.protocol.catalog.external import EXTERNAL_PREFIX
-from shoal.protocol.catalog.loss import LOSS_PREFIXES
+from shoal.protocol.catalog.external import EXTERNAL_PREFIX, MULTI_SITE_KEY
+from shoal.protocol.catalog.horizon import is_horizon_key
+from shoal.protocol.catalog.loss import DIGEST_SIZE, LOSS_PREFIXES, LOSS_RECORD_PREFIX
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
 from shoal.protocol.catalog.parts import head_id
 from shoal.protocol.catalog.service import SERVICE_PREFIX
@@ -73,7 +74,7 @@ class RawValues:
                 )
 
     def release(self, key: bytes) -> None:
-        """Give a key to an entry that cannot be rejected: it is already stored, or taken over from another member."""
+        """Give a key to an entry that cannot be rejected: it is already stored, or a record of the cluster."""
         if key in self._keys:
             self._keys.remove(key)
             _log.warning("the raw value under %r was replaced by a catalog entry: publish it under another key", key)
@@ -85,6 +86,9 @@ def _reserved_for(key: bytes) -> str:
         return "a part of a large value"
     if key.startswith(RECORD_PREFIX) and len(key) == len(RECORD_PREFIX) + ID_SIZE:
         return "a cluster token"
-    if key.startswith(LOSS_PREFIXES):
+    if key == MULTI_SITE_KEY or is_horizon_key(key):
+        return "its external nodes"
+    is_loss_record = key.startswith(LOSS_RECORD_PREFIX) and len(key) == len(LOSS_RECORD_PREFIX) + DIGEST_SIZE
+    if is_loss_record or key.startswith(LOSS_PREFIXES):
         return "a lost service"
     return RESERVED_KEYS.get(key, "")

@@ -1,12 +1,15 @@
-"""Storage for the external nodes, services and checks that were registered with this node."""
+"""Storage for the cluster's external nodes, services and checks.
+
+The rows are those of every release, which publishes all of them after a rollback.
+"""
 
 from collections.abc import Mapping
 from contextlib import suppress
 
 import msgspec
 
-from shoal.node.storage.database import write_row
-from shoal.node.storage.store import Store
+from shoal.node.storage.database import Statement, write_row
+from shoal.node.storage.state import State
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import MemberId
@@ -15,8 +18,9 @@ from shoal.protocol.ulid import MemberId
 class ExternalStore:
     """Loads and saves the `external_entries` table."""
 
-    def __init__(self, store: Store) -> None:
-        self._store = store
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._store = state.store
 
     def load(self) -> dict[ExternalKey, ExternalEntry]:
         """Read all entries in key order, skipping invalid ones."""
@@ -51,7 +55,16 @@ class ExternalStore:
         """Queue for the next write that this node has listed several datacenters."""
         self._store.put_meta("multi_site", b"true")
 
-    async def save(self, edit: Mapping[ExternalKey, ExternalEntry | None]) -> None:
-        """Atomically write entries, and delete those that are None."""
-        rows = ((key.encode(), None if entry is None else entry.encode()) for key, entry in edit.items())
-        await self._store._save(*(write_row("external_entries", *row, key_column="key") for row in rows))
+    async def save(self, edit: Mapping[ExternalKey, ExternalEntry]) -> None:
+        """Atomically write entries."""
+        await self._store._save(*(_write_entry(key.encode(), entry.encode()) for key, entry in edit.items()))
+
+    def put(self, key: bytes, value: bytes | None, *, is_urgent: bool) -> None:
+        """Queue an encoded entry, or with None its deletion."""
+        self._store._queued[f"external_entries:{key.hex()}"] = _write_entry(key, value)
+        if is_urgent:
+            self._state.write_soon()
+
+
+def _write_entry(key: bytes, value: bytes | None) -> Statement:
+    return write_row("external_entries", key, value, key_column="key")

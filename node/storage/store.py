@@ -359,9 +359,9 @@ class Store(Database):
         """Store the record of a new token."""
         await self._save(write_meta(f"token:{cluster_id.hex()}:{record.grant.id}", record.encode()))
 
-    def put_token_record(self, cluster_id: ClusterId, id: str, record: TokenRecord | None) -> None:
-        """Queue a token's record, or with None its deletion."""
-        self.put_meta(f"token:{cluster_id.hex()}:{id}", None if record is None else record.encode())
+    def put_token_record(self, cluster_id: ClusterId, id: str, record: bytes | None) -> None:
+        """Queue a token's encoded record, or with None its deletion."""
+        self.put_meta(f"token:{cluster_id.hex()}:{id}", record)
         self.checkpoint_next_save()
 
     # --- join tokens ----------------------------------------------------------------------------

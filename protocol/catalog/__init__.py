@@ -7,6 +7,7 @@
     parts                 how a value that does not fit in one fact is split
     listed                services and checks with their catalog indexes
     external              nodes without an agent; `external_definition` has the definitions of their checks
+    horizon               what remains of the oldest deregistrations of external nodes
     registration          parses registrations in Consul's JSON format, using `fields`, `duration` and `text`
     dns                   names and tags that have a special meaning in DNS
     bounds                size limits

@@ -1,8 +1,8 @@
 """External nodes: machines without an agent, whose services and checks any member may register.
 
-The node, each service, each check and the coordinate are separate *entries*, each signed by the member that it was
-registered with. If several members publish the same key, the newest entry wins. A deregistration is a tombstone: an
-entry with an empty body.
+The node, each service, each check and the coordinate are separate *entries*, which any member may publish. If
+several members publish the same key, the newest entry wins. A deregistration is a tombstone: an entry with an empty
+body. A *horizon* (`horizon`) eventually takes the place of old tombstones.
 
 Datacenters may use the same node name. The keys of such nodes differ in their *scope*, which is otherwise opaque: the
 node's own entry names the datacenter. Older releases read only *plain* keys, which have no scope.
@@ -42,6 +42,8 @@ from shoal.protocol.wire.field import (
 from shoal.protocol.wire.text import fold_name
 
 EXTERNAL_PREFIX = b"x"
+MULTI_SITE_KEY = b"\x00multi-site"
+"""The key of the fact which says that a cluster with scoped keys has had several datacenters."""
 WRITTEN_MAX = U63_MAX - 1
 """Leaves room for a later entry."""
 UUID_LENGTH = 36
@@ -78,6 +80,11 @@ class ExternalKey:
     def node_id(self) -> MemberId:
         """The ID of the node that the entry belongs to."""
         return external_id(self.node, self.scope)
+
+    @property
+    def node_key(self) -> "ExternalKey":
+        """The key of that node's own entry."""
+        return ExternalKey(self.node, Part.NODE, scope=self.scope)
 
     def encode(self) -> bytes:
         """Return the key of its fact.
@@ -143,10 +150,18 @@ class ExternalEntry:
     """Unix time in milliseconds, raised if necessary to exceed that of the entry it replaces."""
     body: bytes
     """An encoded ExternalNode, Service, Check or Coordinate; empty in a tombstone."""
+    origin: bytes = b""
+    """Under a plain key, the scope of the datacenter in which the node was first registered. It tells apart the nodes
+    of two clusters that join. Releases up to 0.6.0 write none."""
+
+    @property
+    def rank(self) -> tuple[int, bool, bytes]:
+        """The sort key among the entries of one key. The highest wins."""
+        return self.written_at, not self.body, self.body
 
     def encode(self) -> bytes:
         """Return the value of its fact."""
-        return pack((self.written_at, self.body))
+        return pack((self.written_at, self.body, self.origin) if self.origin else (self.written_at, self.body))
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
@@ -155,8 +170,14 @@ class ExternalEntry:
         Raises:
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
-        written_at, body = expect_fields(unpack(data, FIELDS_MAX), "external node entry", 2)
-        return cls(expect_int(written_at, "entry timestamp", WRITTEN_MAX), expect_blob(body, "entry", SERVICE_SIZE_MAX))
+        fields = unpack(data, FIELDS_MAX)
+        written_at, body = expect_fields(fields, "external node entry", 2)
+        origin = fields[2] if len(fields) > 2 else None
+        return cls(
+            expect_int(written_at, "entry timestamp", WRITTEN_MAX),
+            expect_blob(body, "entry", SERVICE_SIZE_MAX),
+            origin if type(origin) is bytes and len(origin) == SCOPE_SIZE else b"",
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,15 +5,19 @@ A *loss* is an instance that went away although nobody deregistered it. There ar
     it was reaped               its node publishes a `Reaping`, because the instance's own fact is deleted
     its node left on an error   the node's record says so, and its facts still list the instance
 
+Both go with their node, so every member copies them into a `Loss`, which is a record of the cluster.
+
 A loss counts until any member publishes a *dismissal* that names it. Naming it, instead of giving a time, keeps a
-dismissal from hiding a later loss, whatever the clocks say. Older releases relay these facts and ignore them.
+dismissal from hiding a later loss, whatever the clocks say. Releases up to 0.5.0 relay these facts and ignore them, and
+0.6.0 reads only reapings and dismissals.
 """
 
 from dataclasses import dataclass
 from hashlib import blake2b
-from typing import Final, Self
+from typing import Final, NamedTuple, Self
 
 from shoal.protocol.catalog.bounds import REQUIRED_TAGS_MAX, SERVICE_ID_LENGTH_MAX, SERVICE_NAME_LENGTH_MAX
+from shoal.protocol.catalog.external import DATACENTER_LENGTH_MAX
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import (
@@ -21,20 +25,24 @@ from shoal.protocol.wire.field import (
     U63_MAX,
     expect_any_text,
     expect_array,
+    expect_bool,
     expect_fields,
+    expect_id,
     expect_int,
     pack,
     unpack,
 )
+from shoal.protocol.wire.statement import NAME_LENGTH_MAX
 
 REAPING_PREFIX: Final = b"\x00reaped"
 DISMISSAL_PREFIX: Final = b"\x00dismissed"
 LOSS_PREFIXES: Final = (REAPING_PREFIX, DISMISSAL_PREFIX)
-DISMISSED: Final = b"\x01"
-"""The value of a dismissal."""
+LOSS_RECORD_PREFIX: Final = b"\x00lost"
+UNDATED: Final = 1
+"""What the value of a dismissal by 0.6.0 reads as. Later releases publish its Unix time in milliseconds."""
 REAPED_TAG_SIZE_MAX: Final = 128
 """A reaping leaves out the required tags that have more bytes, so that it fits in one fact."""
-_DIGEST_SIZE: Final = 12
+DIGEST_SIZE: Final = 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +59,7 @@ class Reaping:
 
     def encode(self) -> bytes:
         """Return the value of its fact."""
-        tags = sorted(tag for tag in self.required_tags if len(tag.encode()) <= REAPED_TAG_SIZE_MAX)
-        return pack((self.service, self.instance_id, self.at_ms, tags[:REQUIRED_TAGS_MAX]))
+        return pack((self.service, self.instance_id, self.at_ms, _publishable(self.required_tags)))
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
@@ -71,6 +78,69 @@ class Reaping:
         )
 
 
+class Loss(NamedTuple):
+    """An instance that went away although nobody deregistered it. Its service and datacenter are in lowercase."""
+
+    service: str
+    instance_id: str
+    at_ms: int
+    """The Unix time."""
+    required_tags: frozenset[str]
+    datacenter: str
+    owner: MemberId
+    node: str
+    """The owner's name."""
+    incarnation: int
+    """The owner's, when the loss was recorded."""
+    is_reaped: bool
+    """Otherwise its owner left on an error."""
+
+    @property
+    def at(self) -> float:
+        """The Unix time in seconds."""
+        return self.at_ms / 1_000
+
+    @property
+    def dismissal_key(self) -> bytes:
+        """The key that dismisses it, together with its owner's other instances of the service."""
+        return dismissal_key(self.owner, self.service, self.at_ms if self.is_reaped else self.incarnation)
+
+    @property
+    def key(self) -> bytes:
+        """The key of its record."""
+        return LOSS_RECORD_PREFIX + _digest(self.dismissal_key, self.instance_id)
+
+    def encode(self) -> bytes:
+        """Return the value of its record. It begins with the fields of a reaping."""
+        return pack((*self[:3], _publishable(self.required_tags), *self[4:]))
+
+    @classmethod
+    def decode(cls, data: bytes) -> "Loss":
+        """Decode the value of a record.
+
+        Raises:
+            MalformedMessage: a field has the wrong type or exceeds its limit.
+        """
+        instance = Reaping.decode(data)
+        fields = expect_fields(unpack(data, FIELDS_MAX), "loss", len(cls._fields))
+        datacenter, owner, node, incarnation, is_reaped = fields[4:]
+        return cls(
+            instance.service,
+            instance.instance_id,
+            instance.at_ms,
+            instance.required_tags,
+            expect_any_text(datacenter, "data center", 2 * DATACENTER_LENGTH_MAX),
+            expect_id(owner),
+            expect_any_text(node, "node name", NAME_LENGTH_MAX),
+            expect_int(incarnation, "incarnation", U63_MAX),
+            expect_bool(is_reaped, "reaped"),
+        )
+
+
+def _publishable(tags: frozenset[str]) -> list[str]:
+    return sorted(tag for tag in tags if len(tag.encode()) <= REAPED_TAG_SIZE_MAX)[:REQUIRED_TAGS_MAX]
+
+
 def required_tags_of(*services: Service) -> frozenset[str]:
     """Return the tags that any of the instances requires, in lowercase, because lookups ignore case."""
     return frozenset(tag.lower() for service in services for tag in service.required_tags)
@@ -87,4 +157,4 @@ def dismissal_key(owner: MemberId, service: str, stamp: int) -> bytes:
 
 
 def _digest(*parts: object) -> bytes:
-    return blake2b(pack(parts), digest_size=_DIGEST_SIZE).digest()
+    return blake2b(pack(parts), digest_size=DIGEST_SIZE).digest()

@@ -222,8 +222,6 @@ async def test_service_is_kept_when_that_of_a_joining_cluster_arrives_before_its
     sites.node.add_member(2, datacenter="west", capabilities=CAPABILITIES | COUNTS_FACTS | SCOPES_EXTERNAL_NODES)
     service = ExternalEntry(2**42, Service("db", "db").encode())
     sites.node.publish(2, ExternalKey("db1", Part.SERVICE, "db").encode(), service.encode())
-    await sites.node.node.external.reconcile()
     publish_plain(sites, "west", 2**42)
-    await sites.node.node.external.reconcile()
     for site, address in ADDRESSES.items():
         assert await sites.lookup(f"db.service.{site}.consul") == [address]

@@ -103,9 +103,10 @@ def _check_against_engine(node: FedNode) -> None:
     listed = {(id, held.value) for name in tags_of(catalog) for id, held in instances_of(catalog, name)}
     assert {pair for pair in listed if pair[0] != external_id("x")} == instances
     for key in EXTERNAL_KEYS:
-        entries = [_decoded(node, who.id, key.encode(), ExternalEntry.decode) for who in OWNERS]
-        found = [entry for entry in entries if isinstance(entry, ExternalEntry)]
-        assert catalog.external.newest(key) == max(found, key=lambda entry: entry.written_at, default=None)
+        entries = {who.id: _decoded(node, who.id, key.encode(), ExternalEntry.decode) for who in OWNERS}
+        found = {id: entry.rank for id, entry in entries.items() if isinstance(entry, ExternalEntry)}
+        assert {id: entry.rank for id, entry in catalog.external.copies(key).items()} == found
+        assert all(catalog.external.get(key).rank >= rank for rank in found.values())  # an entry outlives its facts
 
 
 @pytest.mark.slow

@@ -16,11 +16,10 @@ from shoal.api.facade.service_health import Instance, read_instances
 from shoal.api.facade.status.tally import STATES_BEST_FIRST, ServiceKey, ServiceState, Tally
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
-from shoal.node.services.losses import Loss
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
-from shoal.protocol.catalog.loss import required_tags_of
+from shoal.protocol.catalog.loss import Loss, required_tags_of
 from shoal.protocol.catalog.manifest import NODE_SCOPE
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
@@ -75,7 +74,7 @@ class ServiceHealth:
         for name, services in list(node.history.earlier_services.items()):
             self._add_earlier(node, catalog, name, services, includes)
             yield
-        for losses in node.loss_marks.pending():
+        for losses in node.catalog.losses.pending():
             for loss in losses:
                 if includes(loss.datacenter):
                     self._add_loss(catalog, loss)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-from shoal.node.services.losses import Loss
+from shoal.protocol.catalog.loss import Loss
 
 ServiceState = Literal["passing", "degraded", "down", "unknown", "maintenance"]
 STATES_BEST_FIRST = ("maintenance", "passing", "degraded", "unknown", "down")

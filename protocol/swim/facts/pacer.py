@@ -71,6 +71,11 @@ class FactPacer:
         """Return how long the oldest output has waited."""
         return now - next((write.since for write in self._outputs.values()), now)
 
+    @property
+    def usage(self) -> float:
+        """The share of this node's quota that its facts will use once everything is published."""
+        return self._facts.usage(self._growth)
+
     def is_overdrawn(self, now: float) -> bool:
         """Return whether callers must stop publishing facts with `Priority.IMMEDIATE` for a while."""
         return self._facts.allowance.available(now) <= -OVERDRAFT_MAX

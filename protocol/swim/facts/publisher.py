@@ -138,6 +138,12 @@ class FactPublisher:
             raise InvalidRequest(f"fact is too large: {size} bytes (the limit is {FACT_SIZE_MAX})")
         return Growth(not held_size, SIGNATURE_SIZE + len(body) - held_size)
 
+    def usage(self, growth: Growth) -> float:
+        """Return the share of this node's quota that its live facts would use after growing by that much."""
+        count_share = (self._live_count + growth.facts) / OWN_FACTS_MAX
+        size_share = (self._size + growth.size) / OWN_FACTS_SIZE_MAX
+        return max(count_share, size_share)
+
     def require_quota(self, growth: Growth) -> None:
         """Raise InvalidRequest if this node's live facts cannot grow by that much."""
         has_too_many = growth.facts > 0 and self._live_count + growth.facts > OWN_FACTS_MAX

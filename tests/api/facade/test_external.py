@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from shoal.api.facade import external
 from shoal.api.facade.external import ExternalNodes
 from shoal.node.config.config import Config
 from shoal.node.startup import bring_up
@@ -17,31 +16,29 @@ from tests.node.catalog_feed import external_names
 from tests.support.rounds import counting_rounds
 
 SOMEBODY = MemberId(b"\1\x8b" + b"\5" * 14)
-REMEMBERED = 10
+CHECKS = 200
 
 
 @pytest.mark.slow
-async def test_deregistration_is_bounded_and_signed_in_time_slices(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A node may have thousands of checks, so the node itself is removed first."""
-    monkeypatch.setattr(external, "TOMBSTONES_MAX", REMEMBERED)
-    bodies = {ExternalKey("x", Part.CHECK, f"c{n}"): Check(f"c{n}", "c").encode() for n in range(20 * REMEMBERED)}
+async def test_deregistration_is_signed_in_time_slices(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A node may have thousands of checks."""
+    bodies = {ExternalKey("x", Part.CHECK, f"c{n}"): Check(f"c{n}", "c").encode() for n in range(CHECKS)}
     bodies[ExternalKey("x", Part.NODE)] = ExternalNode("x", "host", datacenter="dc1").encode()
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
-        monkeypatch.setattr(node.external, "_live_ids", lambda: ())  # it takes nothing over
+        outbox = node.external._outbox
+        monkeypatch.setattr(node._components.carriers, "_check", lambda _: None)  # it volunteers for nothing
         for key, body in bodies.items():
             node.catalog.apply_fact(SOMEBODY, Fact(b"", SOMEBODY, key.encode(), 1, ExternalEntry(1, body).encode()))
-        publish = node.external._publish
+        publish = outbox._publish
         with counting_rounds() as rounds:
 
-            def counted(key: bytes, value: bytes | None, metadata: bytes) -> None:
+            def counted(*fact) -> None:
                 rounds.note()
-                publish(key, value, metadata)
+                publish(*fact)
 
-            monkeypatch.setattr(node.external, "_publish", counted)
+            monkeypatch.setattr(outbox, "_publish", counted)
             assert await ExternalNodes(node).deregister("x")
-        assert (rounds.counts.total(), rounds.most) == (REMEMBERED, 1)
+        assert (rounds.counts.total(), rounds.most) == (CHECKS + 1, 1)
         assert not external_names(node.catalog)
 
 
@@ -49,7 +46,7 @@ async def test_checks_are_published_before_their_service(tmp_path: Path, monkeyp
     """Other tasks may read between two entries, and a service without its critical check would appear to pass."""
     keys: list[bytes] = []
     async with bring_up(Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")) as node:
-        monkeypatch.setattr(node.external, "_publish", lambda key, value, metadata: keys.append(key))
+        monkeypatch.setattr(node.external._outbox, "_publish", lambda key, *_: keys.append(key))
         service, checks = Service("s", "s"), [Check("c", "c", service_id="s")]
         await ExternalNodes(node).register(ExternalNode("x", "host"), service, checks, replace_node=True)
     assert keys[1:] == [ExternalKey("x", Part.CHECK, "c").encode(), ExternalKey("x", Part.SERVICE, "s").encode()]

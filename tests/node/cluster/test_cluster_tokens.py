@@ -12,8 +12,8 @@ import trio
 from shoal.node.clock import unix_ms
 from shoal.node.cluster import cluster_tokens, token_replicas
 from shoal.node.cluster.revoker import NotActive
-from shoal.node.cluster.token_replicas import CARRIERS
 from shoal.node.config.config import Config
+from shoal.node.records.store import CARRIERS
 from shoal.node.startup import bring_up
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import write_key_file

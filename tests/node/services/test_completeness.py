@@ -9,8 +9,6 @@ import trio
 
 from shoal.node.config.config import Definitions
 from shoal.node.services.checks.alias import Aliases
-from shoal.node.services.external_registry import ExternalRegistry
-from shoal.node.storage.external import ExternalStore
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, external_id
@@ -21,6 +19,7 @@ from shoal.protocol.swim.facts import publisher
 from shoal.protocol.wire.fact import WATERMARK_KEY
 from tests.node.catalog_feed import FedNode
 from tests.node.service_fixture import ServiceFixture, ttl
+from tests.node.services.external_harness import open_registry
 from tests.protocol.swim.bench import ACCUSER, FIRST, SUBJECT, started
 from tests.shoal.agent.catalog_harness import CatalogHarness
 from tests.support.effort import examples
@@ -54,8 +53,7 @@ class Owner(FedNode):
         self.registry = await self.fixture.start()
         self.registry._publisher.publish = self.publish
         self.registry.publish_all()
-        store, live = ExternalStore(self.fixture.store), lambda: (SUBJECT.id, ACCUSER.id)
-        self.external = ExternalRegistry(store, self.catalog.external, self.publish, live, self.id)
+        self.external = open_registry(self.fixture.store, self.catalog.external, self.engine, self.publish)
         return self
 
     def publish(self, key, value, *metadata):
@@ -339,7 +337,7 @@ async def test_external_checks_may_change_at_another_member(owner, tmp_path, mon
     changes = other.take()
     other.fixture.stop()
     owner.receive(*changes)
-    await owner.external.reconcile()
+    owner.external._publish(SERVICE_KEY)  # as `Carriers` does
     changes += owner.take()
     assert sightings(owner, before, changes, EXTERNAL) == {(1, PASSING)}
     assert check_ids(owner, EXTERNAL) == {"b"}

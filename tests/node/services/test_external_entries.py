@@ -1,4 +1,4 @@
-"""Which entry of an external node counts where several members hold one."""
+"""Which entry of an external node counts where several members publish one."""
 
 from itertools import permutations
 
@@ -6,7 +6,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.node.services.external_entries import ExternalEntries
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part
+from shoal.node.services.external_horizons import Horizons
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part, make_scope
+from shoal.protocol.catalog.horizon import locate, make_shards
 from shoal.protocol.ulid import MemberId
 
 KEY = ExternalKey("db1", Part.NODE)
@@ -16,10 +18,10 @@ _entries = st.builds(ExternalEntry, st.integers(0, 3), st.sampled_from((b"", b"x
 
 
 @given(st.lists(_entries, min_size=3, max_size=3))
-def test_result_is_independent_of_arrival_order(entries: list[ExternalEntry]) -> None:
+def test_result_is_independent_of_arrival_order(entries):
     bodies = set()
     for order in permutations(zip((A, B, C), entries, strict=True)):
-        held = ExternalEntries()
+        held = ExternalEntries(Horizons())
         for owner, entry in order:
             held.put(owner, KEY, entry)
         bodies.add(held.body(KEY))
@@ -27,20 +29,34 @@ def test_result_is_independent_of_arrival_order(entries: list[ExternalEntry]) ->
     assert bodies <= {entry.body for entry in entries if entry.written_at == max(one.written_at for one in entries)}
 
 
-def test_put_returns_whether_the_shown_entry_changed() -> None:
+def test_only_a_new_body_is_listed():
     """An older entry, and a second equal one, change nothing that is shown."""
-    held = ExternalEntries()
-    assert held.put(A, KEY, ExternalEntry(5, b"x"))
-    assert not held.put(B, KEY, ExternalEntry(4, b"old"))
-    assert not held.put(C, KEY, ExternalEntry(5, b"x"))
-    assert {*held.holders(KEY)} == {A, C}
-    assert held.put(B, KEY, ExternalEntry(6, b""))
-    assert (held.nodes_named("DB1"), held.registered_keys(KEY)) == ({}, [])
+    listed = []
+    held = ExternalEntries(Horizons(), listed.append)
+    held.put(A, KEY, ExternalEntry(5, b"x"))
+    held.put(B, KEY, ExternalEntry(4, b"old"))
+    held.put(C, KEY, ExternalEntry(5, b"x"))
+    assert (listed, held.holders(KEY)) == ([KEY], [A, C])
+    held.put(B, KEY, ExternalEntry(6, b""))
+    assert (listed, held.nodes_named("DB1"), held.registered_keys(KEY)) == ([KEY, KEY], {}, [])
 
 
-def test_dropped_entries_are_freed() -> None:
-    held = ExternalEntries()
+def test_entry_stays_when_its_copies_go():
+    held = ExternalEntries(Horizons())
     held.put(A, KEY, ExternalEntry(5, b"x"))
     held.put(A, KEY, None)
-    assert not held
-    assert (held._entries, held._nodes, [*held.keys_of(A)]) == ({}, {}, [])
+    assert (held.body(KEY), held.copies(KEY), held.owners()) == (b"x", {}, [])
+    held.discard(KEY)
+    assert (len(held), held.registered_count, held.registered_size, held._nodes) == (0, 0, 0, {})
+
+
+def test_horizon_voids_only_the_earlier_entries_of_its_scope_that_it_does_not_list():
+    horizons = Horizons()
+    for key, shard in make_shards(b"", 10, [locate(KEY)]).items():
+        horizons.put_fact(A, key, shard.encode())
+    held = ExternalEntries(horizons)
+    deleted, elsewhere = ExternalKey("db2", Part.NODE), ExternalKey("db2", Part.NODE, scope=make_scope("west"))
+    assert not held.merge(deleted, ExternalEntry(10, b"x"))
+    assert held.merge(KEY, ExternalEntry(1, b"x"))
+    assert held.merge(elsewhere, ExternalEntry(1, b"x"))
+    assert held.merge(deleted, ExternalEntry(11, b"x"))

@@ -47,16 +47,16 @@ async def running(directory):
 
 
 @pytest.mark.slow
-async def test_definition_is_returned_after_a_restart_and_on_other_nodes(tmp_path, monkeypatch):
+async def test_definition_is_returned_after_a_restart_and_on_other_nodes(tmp_path):
     checks = [{"Name": str(number), **given} for number, (given, _, _) in enumerate(DEFINITIONS)]
     async with running(tmp_path) as (_, call):
         assert await call("catalog/register", {**DB, "Checks": checks}) == 200
     other = CatalogHarness()
     async with running(tmp_path) as (node, call):
         here = await call("health/node/db")
-        monkeypatch.setattr(node.external, "_publish", lambda key, value, metadata: other._apply_fact(1, key, value))
         other.put_member(1, "n2")
-        node.external.publish_all()
+        for fact in node.membership.facts:
+            other._apply_fact(1, fact.key, fact.value)
     there = (await fetch_app(other.apps()[0], "GET", "/v1/health/node/db")).json
     for listed in (here, there):
         assert [(one["Type"], one["Definition"]) for one in listed] == [row[1:] for row in DEFINITIONS]

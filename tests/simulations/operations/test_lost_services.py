@@ -238,3 +238,88 @@ async def test_instance_in_maintenance_does_not_hide_a_loss(cluster, lose):
     await _expect(cluster)
     await n2.node.deregister("db")
     await _expect(cluster)
+
+
+async def _recreate(machine, cluster):
+    """Replace a machine's disk, so that a new member takes its name."""
+    await machine.lose()
+    machine.wipe()
+    await machine.start(join=cluster.running)
+    await cluster.converge()
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_loss_outlives_every_member(cluster, lose):
+    await lose(cluster["n3"])
+    for machine in reversed(cluster.machines):
+        await _recreate(machine, cluster)
+    await _expect(cluster, "db")
+    assert await cluster["n1"].node.deregister("db")
+    await _expect(cluster)
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_loss_outlives_a_restart_of_all_others(cluster, lose):
+    n1, n2, n3 = cluster.machines
+    await lose(n3)
+    for machine in cluster.machines:
+        await machine.lose()
+    await n1.start()
+    await n2.start()
+    await trio.sleep(60)
+    await cluster.add()
+    await trio.sleep(SPREAD_S)
+    for machine in cluster.running:
+        findings = (await machine.status())["findings"]
+        assert [one["services"] for one in findings if one["kind"] == "service-lost"] == [["db"]]
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_dismissal_outlives_its_author(cluster, lose):
+    await lose(cluster["n3"])
+    await cluster["n3"].lose()
+    assert await cluster["n1"].node.deregister("db")
+    await trio.sleep(SPREAD_S)
+    await _recreate(cluster["n1"], cluster)
+    await _recreate(cluster["n2"], cluster)
+    await trio.sleep(SPREAD_S)
+    for machine in cluster.running:
+        assert "service-lost" not in [one["kind"] for one in (await machine.status())["findings"]]
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_service_that_returns_on_an_external_node_can_be_retired_there(cluster, lose):
+    n1, _, n3 = cluster.machines
+    await lose(n3)
+    await n1.consul("/v1/catalog/register", "PUT", {"Node": "rds", "Address": "a", "Service": {"Service": "db"}})
+    await _expect(cluster)
+    await n1.consul("/v1/catalog/deregister", "PUT", {"Node": "rds"})
+    await _expect(cluster)
+
+
+@both_losses
+@simulated(nodes=3)
+async def test_prune_retires_a_members_losses_for_a_host_that_was_off_too(cluster, lose):
+    n1, n2, n3 = cluster.machines
+    await lose(n3)
+    await n3.lose()
+    await trio.sleep(30)
+    await n2.stop()
+    await n1.force_leave("n3", prune=True)
+    await trio.sleep(SPREAD_S)
+    await n2.start()
+    await _expect(cluster)
+
+
+@simulated(nodes=2)
+async def test_loss_of_a_datacenter_without_agents_can_be_retired_from_another(cluster):
+    victim = await cluster.add(datacenter="dc2")
+    await victim.node.deregister("web")
+    await _crash_program(victim)
+    await _expect(cluster, "db")
+    assert await cluster["n1"].node.deregister("db")
+    await _expect(cluster)

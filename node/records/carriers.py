@@ -1,0 +1,266 @@
+"""Keeps each record in the facts of a few live members, its *carriers*.
+
+A copy on every member would make each node store N of them, so a node publishes a record only while it has too few
+carriers. Members volunteer in the order of `ranking`, in rounds that double in size, so that those that never do (older
+releases) cost only a logarithmic delay. A carrier follows each new version, and withdraws once enough others come
+before it. Nothing is sent while the carriers are stable.
+
+Three rules keep the copies from doing harm:
+
+* **A partial view** is no reason to volunteer while any listed member has the record, even a failed one. Otherwise an
+  outage of the network would make every node publish everything.
+* **A second copy** is published only while the catalog and this node's quota have room to spare.
+* **A node without room** takes turns with the records that nobody carries, once for each member that arrives.
+"""
+
+from collections.abc import Container
+from contextlib import suppress
+from functools import partial
+from math import inf
+from typing import Any, Final, NamedTuple
+
+import trio
+
+from shoal.node.process.periodic import until_due_s
+from shoal.node.records.outbox import Item, Outbox
+from shoal.node.records.ranking import Ranking, precedence
+from shoal.node.records.store import RecordStore
+from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.transport.driver import Driver
+from shoal.node.view.completeness import Completeness
+from shoal.node.view.member_list import MemberList
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.swim.effects import Change, ChangeKind
+from shoal.protocol.swim.peer_table import AWAITED, LIVE
+from shoal.protocol.ulid import MemberId
+
+FIRST_ROUND_INTERVALS: Final = 0.5
+"""Probe intervals before the first member volunteers, so that facts in transit can arrive. Later rounds take one."""
+SYNC_INTERVALS: Final = 5
+"""Probe intervals that a member is given to deliver its facts, or to receive those of this node."""
+SPARE_CATALOG_USAGE: Final = 0.35
+CROWDED_CATALOG_USAGE: Final = 0.75
+"""Second copies are published below the first share of the catalog's limit, and withdrawn above the second. They can at
+most double the usage, so they never cause their own withdrawal, nor the warning at 80%."""
+SPARE_OWN_USAGE: Final = 0.5
+FULL_OWN_USAGE: Final = 0.9
+"""The shares of its own quota up to which a node volunteers for a second copy, and for a first one."""
+CHECK_EVERY_S: Final = 10.0
+"""How often the usage of the catalog is read while nothing else happens."""
+
+
+class _Conditions(NamedTuple):
+    """What decides whether this node volunteers, apart from the record itself."""
+
+    may_publish: bool = False
+    is_partial: bool = False
+    is_syncing: bool = False
+    """Whether the facts of a former peer, which probably include the records, are on their way."""
+    wants_spares: bool = False
+    is_crowded: bool = False
+    has_room: bool = False
+    arrived_at: float = -inf
+    """When a member last joined or returned."""
+
+
+class Carriers:
+    """Decides which records this node publishes. Pass status changes of members to `handle_change`."""
+
+    def __init__(self, driver: Driver, sync: Completeness, members: MemberList, outbox: Outbox) -> None:
+        self.outbox = outbox
+        self._driver = driver
+        self._sync = sync
+        self._members = members
+        self._context = driver.engine.context
+        self._membership = driver.engine.membership
+        self._stores: list[RecordStore[Any, Any]] = []
+        self._conditions = _Conditions()
+        self._ranking: Ranking | None = None
+        self._arrived_at = -inf
+        self._unchecked: dict[Item, None] = {}
+        self._unchecked_stores: dict[RecordStore[Any, Any], None] = {}
+        self._short_since: dict[Item, float] = {}
+        """Since when each record has had too few carriers."""
+        self._due_at: dict[Item, float] = {}
+        """When to check each of those again, unless the conditions change earlier."""
+        self._woken = trio.Event()
+
+    def add(self, store: RecordStore[Any, Any]) -> None:
+        """Carry the records of a kind."""
+        self._stores.append(store)
+        store.on_change = partial(self._check_soon, store)
+
+    def publish_all(self, formerly_own: Container[RecordStore[Any, Any]]) -> None:
+        """Publish what the previous run carried, once the engine has started. See `Outbox.carried_before`."""
+        items = [(store, key) for store in self._stores for key in store.keys()]  # noqa: SIM118
+        self._unchecked = dict.fromkeys(items)
+        for item in self.outbox.carried_before(items, formerly_own) if items else ():
+            if self.outbox.usage < FULL_OWN_USAGE:
+                self._publish(item)
+
+    # --- inputs ---------------------------------------------------------------------------------
+
+    def handle_change(self, change: Change) -> None:
+        """Check the records of a member whose status has changed."""
+        if change.kind in (ChangeKind.JOIN, ChangeKind.RESTART):
+            self._arrived_at = self._driver.now
+            self.outbox.displaced.clear()
+        for store in self._stores:
+            for key in store.keys_of(change.id):
+                self._unchecked[store, key] = None
+        self.wake()
+
+    def check_all(self, store: RecordStore[Any, Any]) -> None:
+        """Check every record of a kind, because `carriers_wanted` may have changed."""
+        self._unchecked_stores[store] = None
+        self.wake()
+
+    def wake(self) -> None:
+        """Read the conditions again, if there are any records."""
+        if any(self._stores):
+            self._woken.set()
+
+    def _check_soon(self, store: RecordStore[Any, Any], key: object) -> None:
+        self._unchecked[store, key] = None
+        self._woken.set()
+
+    # --- passes ---------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Publish and withdraw records until canceled. Without any, the task never wakes up."""
+        while True:
+            self._woken = trio.Event()
+            deadline = inf
+            if self._unchecked or any(self._stores):
+                await self.reconcile()
+                deadline = trio.current_time() + until_due_s(CHECK_EVERY_S)
+            with trio.move_on_at(min(deadline, min(self._due_at.values(), default=inf))):
+                await self._woken.wait()
+
+    async def reconcile(self) -> None:
+        """Check the records that have changed, or are due."""
+        self._update_conditions()
+        for store in self._unchecked_stores:
+            self._unchecked.update(((store, key), None) for key in store.keys())  # noqa: SIM118
+        self._unchecked_stores.clear()
+        now = trio.current_time()
+        self._unchecked.update((item, None) for item, due_at in self._due_at.items() if due_at <= now)
+        generation = self._membership.generation
+        for item in list(self._unchecked):
+            self._unchecked.pop(item, None)
+            self._check(item)
+            await yield_if_busy()
+            if generation != self._membership.generation:
+                generation = self._membership.generation
+                self._update_conditions()
+        self.outbox.save()
+
+    def _update_conditions(self) -> None:
+        before = self._conditions
+        after = self._conditions = self._read_conditions()
+        self._ranking = None
+        if (before.wants_spares, before.is_crowded) != (after.wants_spares, after.is_crowded):
+            self._unchecked_stores.update(dict.fromkeys(self._stores))
+        elif before != after:
+            self._unchecked.update(dict.fromkeys(self._due_at))
+
+    def _read_conditions(self) -> _Conditions:
+        facts = self._membership.facts
+        catalog_usage = facts.usage()
+        is_partial = self._sync.is_partial
+        is_alone = is_partial and self._membership.live_count <= 1
+        awaited = filter(self._membership.is_live, self._context.peers.ids(AWAITED))
+        return _Conditions(
+            may_publish=not (self._context.silent or is_alone or facts.is_full),
+            is_partial=is_partial,
+            is_syncing=any(map(self._members.is_from_earlier_run, awaited)),
+            wants_spares=catalog_usage < SPARE_CATALOG_USAGE and self.outbox.usage < SPARE_OWN_USAGE,
+            is_crowded=catalog_usage > CROWDED_CATALOG_USAGE,
+            has_room=self.outbox.usage < FULL_OWN_USAGE,
+            arrived_at=self._arrived_at,
+        )
+
+    # --- one record -----------------------------------------------------------------------------
+
+    def _check(self, item: Item) -> None:
+        store, key = item
+        record = store.get(key)
+        wanted = 0 if record is None else store.carriers_wanted(record)
+        others = [id for id in store.copies(key) if id != self._context.own_id and self._membership.is_live(id)]
+        holders = store.holders(key)
+        is_carried = any(id in others for id in holders)
+        if item in self.outbox:
+            wanted = min(wanted, 1) if self._conditions.is_crowded else wanted
+            if not wanted or (is_carried and self._count_ahead(item, others, holders) >= wanted):
+                self.outbox.withdraw(item)
+            else:
+                self._publish(item)
+            due_at = None
+        elif not wanted or (is_carried and (len(others) >= wanted or not self._conditions.wants_spares)):
+            due_at = None
+        else:
+            due_at = self._volunteer(item, wanted, others if is_carried else [], is_listed=bool(holders))
+        if due_at is None:
+            self._due_at.pop(item, None)
+            self._short_since.pop(item, None)
+        else:
+            self._due_at[item] = due_at
+
+    def _count_ahead(self, item: Item, others: list[MemberId], holders: list[MemberId]) -> int:
+        """Count the carriers that come before this node. Those of the newest version go first, so a writer stays."""
+        store, key = item
+        placement = store.placement(key)
+        own = self.outbox.is_outdated(item), precedence(self._membership, self._context.own_id, placement)
+        return sum((id not in holders, precedence(self._membership, id, placement)) < own for id in others)
+
+    def _volunteer(self, item: Item, wanted: int, carriers: list[MemberId], *, is_listed: bool) -> float | None:
+        """Publish a record that has too few carriers if it is this node's turn, or else return when to check again."""
+        conditions = self._conditions
+        if not conditions.may_publish or (conditions.is_partial and is_listed):
+            self._short_since.pop(item, None)
+            return inf
+        now = trio.current_time()
+        due_at = self._short_since.setdefault(item, now) + self._delay_s(item, wanted, carriers, is_listed=is_listed)
+        if now < due_at:
+            return due_at
+        if carriers and self.outbox.usage >= SPARE_OWN_USAGE:
+            return inf
+        if self.outbox.usage >= FULL_OWN_USAGE:
+            if (room_at := self._room_at(item)) > now:
+                return room_at
+            self.outbox.displace_oldest()
+        self._publish(item)
+        return None
+
+    def _delay_s(self, item: Item, wanted: int, carriers: list[MemberId], *, is_listed: bool) -> float:
+        store, key = item
+        settings = self._context.settings
+        if self._conditions.is_syncing:
+            first_round_s = SYNC_INTERVALS * settings.probe_interval_s
+        else:
+            first_round_s = FIRST_ROUND_INTERVALS * settings.probe_interval_s if carriers else 0.0
+        if self._ranking is None:
+            self._ranking = Ranking(self._membership, self._context.peers.ids(LIVE))
+        ahead = self._count_before(item, carriers)
+        rank = max(0, self._ranking.rank(store.placement(key)) - ahead)
+        # Without any copy a newcomer would deny the record, which is worse than a few copies too many.
+        round_s = settings.probe_interval_s if is_listed else settings.gossip_interval_s
+        return first_round_s + (rank // (wanted - len(carriers))).bit_length() * round_s
+
+    def _count_before(self, item: Item, members: list[MemberId]) -> int:
+        store, key = item
+        placement = store.placement(key)
+        own = precedence(self._membership, self._context.own_id, placement)
+        return sum(precedence(self._membership, id, placement) < own for id in members)
+
+    def _room_at(self, item: Item) -> float:
+        """Return when the oldest record of this node may give way, because every member has had it."""
+        oldest_since = self.outbox.oldest_since
+        if oldest_since is None or item in self.outbox.displaced or self._membership.live_count <= 1:
+            return inf
+        wait_s = SYNC_INTERVALS * self._context.settings.probe_interval_s
+        return max(oldest_since, self._arrived_at) + wait_s
+
+    def _publish(self, item: Item) -> None:
+        with suppress(InvalidRequest):  # the quota of facts is used up, so a later round takes over
+            self.outbox.publish(item)

@@ -1,0 +1,125 @@
+"""The records that this node publishes, within its quota of facts. Its own services take precedence over them."""
+
+from collections.abc import Container, Iterable
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple, Protocol
+
+from shoal.node.records.store import RecordStore
+from shoal.node.storage.records import RecordRows
+from shoal.node.transport.driver import Driver
+from shoal.protocol.swim.facts.pacer import Priority
+
+USAGE_MAX: Final = 0.95
+"""The share of its quota beyond which a node withdraws records. The rest holds the largest single value."""
+DIGEST_SIZE: Final = 8
+
+Item = tuple[RecordStore[Any, Any], Any]
+"""A kind, and the key of one of its records."""
+
+
+class Publish(Protocol):
+    """Publishes one fact of this node, or deletes it with None."""
+
+    def __call__(self, key: bytes, value: bytes | None, metadata: bytes, priority: Priority, /) -> None:
+        """Raise InvalidRequest if the quota of facts is used up."""
+
+
+class _Published(NamedTuple):
+    record: object
+    metadata: bytes
+    key_digest: bytes
+    since: float
+
+
+class Outbox:
+    """Publishes and withdraws records. It stores which ones it carries, so that a restart leaves no gap."""
+
+    def __init__(self, driver: Driver, rows: RecordRows, publish: Publish) -> None:
+        self.displaced: set[Item] = set()
+        """The records that were withdrawn for lack of quota. `Carriers` clears it."""
+        self._driver = driver
+        self._rows = rows
+        self._publish = publish
+        self._published: dict[Item, _Published] = {}
+        """Oldest first."""
+        self._is_saved = False
+
+    def __contains__(self, item: Item) -> bool:
+        return item in self._published
+
+    @property
+    def usage(self) -> float:
+        """The share of its quota of facts that this node uses, for records and for everything else."""
+        return self._driver.engine.fact_pacer.usage
+
+    def is_outdated(self, item: Item) -> bool:
+        """Return whether this node publishes an earlier version of a record than it stores."""
+        store, key = item
+        return store.supersedes(store.get(key), self._published[item].record)
+
+    def publish(self, item: Item, priority: Priority = Priority.CHANGE) -> None:
+        """Publish the newest version of a record, unless this node already does. A minor change may wait.
+
+        Raises:
+            InvalidRequest: facts other than records have used up the quota.
+        """
+        store, key = item
+        record = store.get(key)
+        metadata = store.metadata(key)
+        before = self._published.get(item)
+        if record is None or (before is not None and (before.record, before.metadata) == (record, metadata)):
+            return
+        if before is not None and before.metadata == metadata and store.is_minor(key, before.record, record):
+            priority = Priority.OUTPUT
+        self.make_room()
+        fact_key = store.encode_key(key)
+        self._publish(fact_key, store.encode(record), metadata, priority)
+        self._is_saved &= self._published.pop(item, None) is not None
+        self._published[item] = _Published(record, metadata, _digest(fact_key), self._driver.now)
+
+    def withdraw(self, item: Item) -> None:
+        """Stop publishing a record, if this node does."""
+        if self._published.pop(item, None) is not None:
+            store, key = item
+            self._is_saved = False
+            self._publish(store.encode_key(key), None, b"", Priority.CHANGE)
+            store.on_change(key)
+
+    def make_room(self) -> None:
+        """Withdraw the oldest records while the quota is nearly used up. Call it before publishing any other fact."""
+        while self._published and self.usage > USAGE_MAX:
+            self.displace_oldest()
+
+    @property
+    def oldest_since(self) -> float | None:
+        """When the oldest record was published, if there is any."""
+        return next((one.since for one in self._published.values()), None)
+
+    def displace_oldest(self) -> None:
+        """Withdraw the oldest record to make room. It stays on the disk of every member that has received it."""
+        item = next(iter(self._published))
+        self.displaced.add(item)
+        self.withdraw(item)
+
+    # --- restarts -------------------------------------------------------------------------------
+
+    def carried_before(self, items: Iterable[Item], formerly_own: Container[RecordStore[Any, Any]]) -> list[Item]:
+        """Return the records that the previous run published.
+
+        Releases up to 0.6.0 store no list of them, and publish all that they store of the kinds in `formerly_own`.
+        """
+        stored = self._rows.load_carried()
+        if stored is None:
+            return [item for item in items if item[0] in formerly_own]
+        digests = {stored[start : start + DIGEST_SIZE] for start in range(0, len(stored), DIGEST_SIZE)}
+        return [(store, key) for store, key in items if _digest(store.encode_key(key)) in digests]
+
+    def save(self) -> None:
+        """Queue the list for the next write. If a crash loses it, the records only take a moment to be carried."""
+        if not self._is_saved:
+            self._is_saved = True
+            self._rows.put_carried(b"".join(one.key_digest for one in self._published.values()))
+
+
+def _digest(key: bytes) -> bytes:
+    return blake2b(key, digest_size=DIGEST_SIZE).digest()

@@ -1,0 +1,54 @@
+"""Plans the move of an external node's entries to the keys of another scope.
+
+A move is no new registration, so each entry keeps its time. Otherwise a host with outdated entries would bring back
+what has been deregistered since. The old key gets a tombstone that is one millisecond later than its entry, and a
+deregistration is always later than that.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from shoal.node.services.external_entries import ExternalEntries, publication_order
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
+
+MOVED_AFTER_MS: Final = 1
+
+Edit = dict[ExternalKey, ExternalEntry]
+
+
+def plan_copies(entries: ExternalEntries, keys: Iterable[ExternalKey], scope: bytes) -> Edit:
+    """Return the entries to write under another scope. A later registration or deregistration there is kept."""
+    edit = {}
+    for key in sorted(keys, key=publication_order):
+        target = replace(key, scope=scope)
+        source = entries.get(key)
+        held = entries.get(target)
+        if source is None or (held is not None and _is_later(target, held, key, source)):
+            continue
+        floor = max(entries.horizons.until_ms(scope), -1 if held is None else held.written_at)
+        origin = b"" if scope else origin_of(entries, target) or key.scope
+        edit[target] = ExternalEntry(max(source.written_at, floor + 1), source.body, origin)
+    return edit
+
+
+def _is_later(key: ExternalKey, entry: ExternalEntry, source_key: ExternalKey, source: ExternalEntry) -> bool:
+    if entry.body:
+        return entry.written_at >= source.written_at
+    is_same_node = (key.scope or entry.origin) == (source_key.scope or source.origin)
+    return is_same_node and entry.written_at > source.written_at + MOVED_AFTER_MS
+
+
+def plan_tombstones(entries: ExternalEntries, keys: Iterable[ExternalKey]) -> Edit:
+    """Return the tombstones for the keys that a node has moved away from."""
+    edit = {}
+    for key in sorted(keys, key=publication_order, reverse=True):
+        if (entry := entries.get(key)) is not None:
+            edit[key] = ExternalEntry(entry.written_at + MOVED_AFTER_MS, b"", entry.origin)
+    return edit
+
+
+def origin_of(entries: ExternalEntries, key: ExternalKey) -> bytes:
+    """Return the origin of the node that has, or last had, a plain key; empty if it is unknown."""
+    node = entries.get(key.node_key)
+    return b"" if node is None else node.origin

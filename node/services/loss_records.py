@@ -1,0 +1,128 @@
+"""Losses and dismissals (`protocol.catalog.loss`) as records of the cluster. Both expire after `reap_after`.
+
+Neither has versions: a node keeps the first that it receives. A dismissal is dated no earlier than its loss, so every
+clock lets the loss expire first.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from shoal.node.clock import unix_ms
+from shoal.node.records.store import PlainStore
+from shoal.protocol.catalog.loss import DIGEST_SIZE, DISMISSAL_PREFIX, LOSS_RECORD_PREFIX, UNDATED, Loss
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.wire.field import U63_MAX, expect_int, pack, unpack
+
+LOSSES_MAX: Final = 2_048
+DISMISSALS_MAX: Final = 4_096
+"""Beyond these, the oldest is forgotten. A reaping outranks other losses, so that a crash loop cannot push it out."""
+
+
+class Dismissals(PlainStore[int]):
+    """The Unix time in milliseconds of each dismissal, by its key."""
+
+    prefix = DISMISSAL_PREFIX
+    key_sizes = (DIGEST_SIZE,)
+
+    def __init__(self, lifetime_s: float, on_replaced: Callable[[bytes], None]) -> None:
+        super().__init__()
+        self._lifetime_ms = lifetime_s * 1_000
+        self._on_replaced = on_replaced
+
+    def encode(self, record: int) -> bytes:
+        """Return the value of a dismissal's fact."""
+        return pack(record)
+
+    def decode(self, key: bytes, value: bytes) -> int:
+        """Decode that value. One without a date counts from now."""
+        at_ms = expect_int(unpack(value), "time of a dismissal", U63_MAX)
+        return unix_ms() if at_ms == UNDATED else at_ms
+
+    def supersedes(self, record: int, other: int) -> bool:
+        """Return False: all dismissals of one loss mean the same."""
+        return False
+
+    def admits(self, key: bytes, record: int) -> bool:
+        """Reject a dismissal that has expired, or is older than all in a full table."""
+        has_room = len(self) < DISMISSALS_MAX or record > min(self._records.values())
+        return has_room and record >= unix_ms() - self._lifetime_ms
+
+    def _handle_replaced(self, key: bytes, before: int | None, after: int | None) -> None:
+        if len(self) > DISMISSALS_MAX:
+            self.discard(min(self._records, key=self._records.__getitem__))
+        self._on_replaced(key)
+
+    def expire(self) -> None:
+        """Forget the dismissals that are too old."""
+        oldest_ms = unix_ms() - self._lifetime_ms
+        for key in [key for key, at_ms in self._records.items() if at_ms < oldest_ms]:
+            self.discard(key)
+
+
+class LossRecords(PlainStore[Loss]):
+    """The losses that have not been dismissed, by their keys."""
+
+    prefix = LOSS_RECORD_PREFIX
+    key_sizes = (DIGEST_SIZE,)
+
+    def __init__(self, lifetime_s: float, dismissals: Dismissals, on_replaced: Callable[[], None]) -> None:
+        super().__init__()
+        self._lifetime_ms = lifetime_s * 1_000
+        self._dismissals = dismissals
+        self._on_replaced = on_replaced
+        self._dismissed_by: dict[bytes, set[bytes]] = {}
+        """The keys of the losses, by the key of their dismissal."""
+
+    def encode(self, record: Loss) -> bytes:
+        """Return the value of a loss's fact."""
+        return record.encode()
+
+    def decode(self, key: bytes, value: bytes) -> Loss:
+        """Decode that value."""
+        loss = Loss.decode(value)
+        if loss.key != key:
+            raise MalformedMessage("a loss is published under another's key")
+        return loss
+
+    def supersedes(self, record: Loss, other: Loss) -> bool:
+        """Return False: members may date a leave slightly differently, but describe the same loss."""
+        return False
+
+    def admits(self, key: bytes, record: Loss) -> bool:
+        """Reject a loss that is dismissed, has expired, or ranks below all in a full table."""
+        if self._dismissals.get(record.dismissal_key) is not None or self._has_expired(record):
+            return False
+        return len(self) < LOSSES_MAX or _rank(record) > min(map(_rank, self._records.values()))
+
+    def _handle_replaced(self, key: bytes, before: Loss | None, after: Loss | None) -> None:
+        if after is not None:
+            self._dismissed_by.setdefault(after.dismissal_key, set()).add(key)
+        elif before is not None:
+            keys = self._dismissed_by[before.dismissal_key]
+            keys.remove(key)
+            if not keys:
+                del self._dismissed_by[before.dismissal_key]
+        if len(self) > LOSSES_MAX:
+            self.discard(min(self._records.values(), key=_rank).key)
+        self._on_replaced()
+
+    def current(self) -> list[Loss]:
+        """Return the losses that have not expired."""
+        return [loss for loss in self._records.values() if not self._has_expired(loss)]
+
+    def discard_dismissed(self, dismissal_key: bytes) -> None:
+        """Forget the losses that a dismissal names."""
+        for key in sorted(self._dismissed_by.get(dismissal_key, ())):
+            self.discard(key)
+
+    def expire(self) -> None:
+        """Forget the losses that are too old."""
+        for key in [key for key, loss in self._records.items() if self._has_expired(loss)]:
+            self.discard(key)
+
+    def _has_expired(self, loss: Loss) -> bool:
+        return loss.at_ms < unix_ms() - self._lifetime_ms
+
+
+def _rank(loss: Loss) -> tuple[bool, int]:
+    return loss.is_reaped, loss.at_ms

@@ -1,0 +1,39 @@
+"""Storage for records of the cluster: rows of `meta` under `record:<key>`, which older releases ignore.
+
+Cluster tokens and external entries keep the rows that those releases read.
+"""
+
+from contextlib import suppress
+
+from shoal.node.storage.state import State
+
+
+class RecordRows:
+    """Loads and queues records, and the list of those that this node carries."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._store = state.store
+
+    def load(self) -> list[tuple[bytes, bytes]]:
+        """Read the key and the value of each record, skipping damaged rows."""
+        rows = []
+        for name, value in self._store._read("SELECT key, CAST(value AS BLOB) FROM meta WHERE key GLOB 'record:*'"):
+            with suppress(ValueError):
+                rows.append((bytes.fromhex(name.removeprefix("record:")), value or b""))
+        return rows
+
+    def put(self, key: bytes, value: bytes | None, *, is_urgent: bool) -> None:
+        """Queue a record, or with None its deletion."""
+        self._store.put_meta(f"record:{key.hex()}", value)
+        if is_urgent:
+            self._state.write_soon()
+
+    def load_carried(self) -> bytes | None:
+        """Read the list of carried records; None if no run has stored one."""
+        rows = self._store._read("SELECT CAST(value AS BLOB) FROM meta WHERE key = 'carried'")
+        return rows[0][0] or b"" if rows else None
+
+    def put_carried(self, digests: bytes) -> None:
+        """Queue that list for the next write."""
+        self._store.put_meta("carried", digests)
