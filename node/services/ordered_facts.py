@@ -100,7 +100,7 @@ class OrderedFacts:
     def _head_of(self, fact: Fact) -> Fact | None:
         """Return the head of the large value that a fact belongs to, if it belongs to one."""
         id = head_id(fact.key)
-        head = fact if id is None else self._store.find(id)
+        head = fact if id is None else self._store.find_in_copy(fact.owner, id)
         is_split = head is not None and is_head(head.value) and head.key.startswith((SERVICE_PREFIX, EXTERNAL_PREFIX))
         return head if is_split else None
 

@@ -52,9 +52,9 @@ class SplitFacts:
             self._deliver(effect)
             return
         id = head_id(fact.key)
-        head = fact if id is None else facts.find(id)
+        head = fact if id is None else facts.find_in_copy(fact.owner, id)
         if head is not None and is_head(head.value):
-            if head.owner == fact.owner and (value := join(head, facts.get)) is not None:
+            if (value := join(head, facts.get)) is not None:
                 self._deliver(FactMerged(head.owner, replace(head, value=value)))
         else:
             self._deliver(effect)

@@ -1,7 +1,6 @@
 """Publishing and compacting this node's facts, and merging and relaying the facts of other members."""
 
 from dataclasses import replace
-from itertools import chain
 from typing import NamedTuple
 
 from shoal.protocol.budget import Budget
@@ -306,7 +305,7 @@ class FactPublisher:
         if held_watermark is not None and held_watermark.version >= fact.version:
             return False
         digest = replace(facts.digest(fact.owner))
-        covered = [held for held in facts.of(fact.owner).values() if held.value and held.version <= fact.version]
+        covered = [held for held in facts.copy_of(fact.owner) if held.value and held.version <= fact.version]
         digest.discard(index_by_id(covered))
         return bool(covered) and digest.signed not in (None, digest.stored)
 
@@ -340,12 +339,10 @@ class FactPublisher:
         full store would block for a third of a second. A later sync delivers the skipped watermarks.
         """
         facts = self._context.membership.facts
-        held = facts.of(watermark.owner)
-        beside = facts.overflow.of(watermark.owner)
-        self._looked_at += len(held) + len(beside)
+        self._looked_at += facts.count_of(watermark.owner)
         if self._looked_at > FACTS_TOTAL_MAX:
             return False
-        count = sum(fact.version <= watermark.version for fact in chain(held.values(), beside.values()))
+        count = sum(fact.version <= watermark.version for fact in facts.copy_of(watermark.owner))
         if self._ending and self._ending + count > FACTS_MAX:
             return False
         self._ending += count
@@ -400,8 +397,7 @@ class FactPublisher:
 
     def drop(self, owner: MemberId) -> None:
         """Emit that all facts of a removed member are gone."""
-        facts = self._context.membership.facts
-        if facts.of(owner) or facts.overflow.of(owner):
+        if self._context.membership.facts.count_of(owner):
             self._context.emit(FactMerged(owner, None))
 
 

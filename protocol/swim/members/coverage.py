@@ -14,7 +14,7 @@ from typing import Final
 from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, COUNT_KEY, IN_DOUBT_KEY
 from shoal.protocol.swim.members.fact_store import Facts
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.statement import COUNTS_FACTS, Record
+from shoal.protocol.wire.statement import COUNTS_FACTS, RELAYS_FACTS, Record
 
 COUNT_SIZE: Final = 4
 
@@ -54,11 +54,11 @@ def coverage(facts: Facts, owner: Record) -> Coverage:
     if can_verify:
         is_stale = digest.verified_version <= owner.begun or digest.verified_version < owner.fact_version
     else:
-        is_stale = digest.newest_version < owner.fact_version or _has_earlier_values(facts, owner.id)
+        is_stale = digest.newest_version < owner.fact_version or _has_earlier_values(facts, owner)
     if is_stale and owner.fact_version:
         return Coverage.OUTDATED
     if is_stale:
-        return Coverage.REPUBLISHING if _has_earlier_values(facts, owner.id) else Coverage.UNVERIFIED
+        return Coverage.REPUBLISHING if _has_earlier_values(facts, owner) else Coverage.UNVERIFIED
     if digest.has_gap:
         return Coverage.GAP
     if not _has_loaded(facts, owner):
@@ -68,19 +68,21 @@ def coverage(facts: Facts, owner: Record) -> Coverage:
 
 def count_facts(facts: Facts, owner: MemberId) -> int:
     """Return the number that an owner publishes. Tombstones count, so only a new key or a compaction changes it."""
-    stored = facts.of(owner)
-    return len(stored) - (COUNT_KEY in stored) - (IN_DOUBT_KEY in stored)
+    uncounted = sum(facts.get(owner, key) is not None for key in (COUNT_KEY, IN_DOUBT_KEY))
+    return facts.count_of(owner) - uncounted
 
 
-def _has_earlier_values(facts: Facts, owner: MemberId) -> bool:
-    restart_version = facts.restart_version(owner)
-    values = (fact for fact in facts.of(owner).values() if fact.value and fact.key != COORDINATE_KEY)
+def _has_earlier_values(facts: Facts, owner: Record) -> bool:
+    restart_version = facts.restart_version(owner.id)
+    # An older release hears of such values only in a sync, so a wait for those in the overflow store might never end.
+    held = facts.copy_of(owner.id) if owner.capabilities & RELAYS_FACTS else facts.of(owner.id).values()
+    values = (fact for fact in held if fact.value and fact.key != COORDINATE_KEY)
     return restart_version >= 0 and any(fact.version <= restart_version for fact in values)
 
 
 def _has_loaded(facts: Facts, owner: Record) -> bool:
     if not owner.capabilities & COUNTS_FACTS:
-        return bool(facts.of(owner.id))
+        return facts.count_of(owner.id) > 0
     count = facts.get(owner.id, COUNT_KEY)
     if count is None:
         return False

@@ -2,15 +2,17 @@
 
 An insider that creates a thousand identities reduces each owner's share of the main store to 65 facts. Facts evicted
 from members known for ten minutes or more are therefore kept here, outside the view hash and syncs. Each owner has the
-same quota. If the total limit is reached, the most recently met owner is dropped. Tombstones are kept too, so that
-deleted facts cannot come back.
+same quota. If the total limit is reached, the most recently met owner is dropped.
+
+These facts are still part of this node's copy: the catalog lists them, and they count toward their owner's digest.
+They return to the main store when it has capacity again.
 """
 
 from bisect import insort
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.fact import Fact
+from shoal.protocol.wire.fact import Fact, FactId, fact_id
 
 OVERFLOW_SIZE_MAX = 256 * 1024
 """Bytes per owner: about a thousand services and checks."""
@@ -25,6 +27,7 @@ class OverflowStore:
 
     def __init__(self) -> None:
         self._facts: dict[MemberId, dict[bytes, Fact]] = {}
+        self._by_id: dict[MemberId, dict[FactId, Fact]] = {}
         self._sizes: dict[MemberId, int] = {}
         self._by_age: list[MemberId] = []
         """The owners, most recently met first."""
@@ -33,6 +36,10 @@ class OverflowStore:
     def largest_size(self) -> int:
         """Return the size of the largest owner's facts, in bytes."""
         return max(self._sizes.values(), default=0)
+
+    def owners(self) -> Iterator[MemberId]:
+        """Yield the owners, beginning with the one that was known longest."""
+        return reversed(self._by_age)
 
     def of(self, owner: MemberId) -> Mapping[bytes, Fact]:
         """Return an owner's facts by key."""
@@ -43,6 +50,11 @@ class OverflowStore:
         held = self._facts.get(owner)
         return None if held is None else held.get(key)
 
+    def find(self, owner: MemberId, id: FactId) -> Fact | None:
+        """Find an owner's fact by its ID."""
+        held = self._by_id.get(owner)
+        return None if held is None else held.get(id)
+
     def keep(self, fact: Fact, known_s: KnownS) -> list[Fact]:
         """Store a fact, replacing an older version. Return the facts that were evicted, possibly including it."""
         self.forget(fact.owner, fact.key)
@@ -52,6 +64,7 @@ class OverflowStore:
         if fact.owner not in self._facts:
             insort(self._by_age, fact.owner, key=known_s)
         self._facts.setdefault(fact.owner, {})[fact.key] = fact
+        self._by_id.setdefault(fact.owner, {})[fact_id(fact.owner, fact.key)] = fact
         self._sizes[fact.owner] = size
         self.size += len(fact.raw)
         gone: list[Fact] = []
@@ -66,6 +79,7 @@ class OverflowStore:
         held = self._facts.get(owner)
         fact = None if held is None else held.pop(key, None)
         if fact is not None:
+            del self._by_id[owner][fact_id(owner, key)]
             self._sizes[owner] -= len(fact.raw)
             self.size -= len(fact.raw)
 
@@ -79,5 +93,6 @@ class OverflowStore:
     def drop(self, owner: MemberId) -> None:
         """Forget an owner with all its facts."""
         if self._facts.pop(owner, None) is not None:
+            del self._by_id[owner]
             self._by_age.remove(owner)
             self.size -= self._sizes.pop(owner)

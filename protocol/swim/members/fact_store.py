@@ -9,6 +9,10 @@ The merge is commutative, associative and idempotent. Facts are removed when the
 list.
 
 Values and tombstones have separate limits, so that past deploys cannot displace what is running now.
+
+The *main store* is what the view hash covers and syncs exchange. A node's *copy* of an owner's facts also includes
+those in the overflow store (`fact_overflow`). Anything that is compared with the owner's digest or count must read
+the copy.
 """
 
 from collections import defaultdict
@@ -17,6 +21,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from hashlib import blake2b
 from heapq import heappop, heappush
+from itertools import chain, islice
 from math import inf
 
 from shoal.protocol.status import Status
@@ -48,6 +53,8 @@ NOTHING_RANK: _Rank = (-1, b"")
 _NOTHING: Mapping[bytes, Fact] = {}
 OLD_MIN_S = 600.0
 """How long a member must have been known for its evicted facts to go to the overflow store."""
+REFILLED_AT_ONCE = 1_024
+"""Facts that return from the overflow store per batch, about 10 ms of work."""
 
 
 class FactOutcome(Enum):
@@ -80,6 +87,15 @@ class _Owned:
     def watermark(self) -> int:
         held = self.facts.get(WATERMARK_KEY)
         return -1 if held is None else held.version
+
+    def has_quota_for(self, fact: Fact) -> bool:
+        """Return whether a fact with a new key can be added without an eviction."""
+        fits = len(self.facts) < FACTS_MAX and self.size + len(fact.raw) <= FACTS_SIZE_MAX
+        return fits and not self.is_below_floor(fact)
+
+    def is_below_floor(self, fact: Fact) -> bool:
+        """Return whether the quota has already evicted a fact that ranks at least as high."""
+        return self.floor != NOTHING_RANK and _rank(fact) <= self.floor
 
     def find_oldest(self, *, has_value: bool) -> Fact | None:
         """Return the lowest-ranked value, or tombstone."""
@@ -137,9 +153,17 @@ class Facts:
             yield from owned.facts.values()
 
     def of(self, owner: MemberId) -> Mapping[bytes, Fact]:
-        """Return an owner's facts by key, including tombstones and the watermark."""
+        """Return an owner's facts in the main store by key, including tombstones and the watermark."""
         owned = self._owned.get(owner)
         return _NOTHING if owned is None else owned.facts
+
+    def copy_of(self, owner: MemberId) -> Iterator[Fact]:
+        """Yield all of an owner's facts: those in the overflow store, and then those in the main store."""
+        return chain(self.overflow.of(owner).values(), self.of(owner).values())
+
+    def count_of(self, owner: MemberId) -> int:
+        """Return the number of an owner's facts in both stores."""
+        return len(self.overflow.of(owner)) + len(self.of(owner))
 
     def get(self, owner: MemberId, key: bytes) -> Fact | None:
         """Return a fact from the main store or the overflow store."""
@@ -202,9 +226,14 @@ class Facts:
                 self._full_weight = inf
 
     def find(self, id: FactId) -> Fact | None:
-        """Find a fact by its id."""
+        """Find a fact in the main store by its ID."""
         held = self._by_id[id[-1]].get(id)
         return None if held is None else held[0]
+
+    def find_in_copy(self, owner: MemberId, id: FactId) -> Fact | None:
+        """Find an owner's fact in either store by its ID."""
+        held = self.find(id)
+        return held if held is not None and held.owner == owner else self.overflow.find(owner, id)
 
     def beats(self, fact: Fact) -> Fact | None:
         """Return the stored fact or watermark that supersedes a fact, if there is one."""
@@ -233,8 +262,7 @@ class Facts:
         if fact.key == WATERMARK_KEY:
             self._merge_watermark(owned, fact)
             return FactOutcome.NEWS
-        # The owner's quota may already have evicted a fact that ranks at least as high.
-        if owned.floor != NOTHING_RANK and _rank(fact) <= owned.floor:
+        if owned.is_below_floor(fact):
             return FactOutcome.REFUSED
         previous = self.get(fact.owner, fact.key)
         may_be_deleted = previous is None and fact.version <= owned.purged_version
@@ -243,7 +271,8 @@ class Facts:
         is_known = previous is not None and previous.raw == fact.raw  # in the overflow store; it may fit here now
         self._owned[fact.owner] = owned
         id = self._put(owned, fact)
-        owned.digest.add(id, previous, fact)
+        if not is_known:
+            owned.digest.add(id, previous, fact)
         while len(owned.facts) > FACTS_MAX or owned.size > FACTS_SIZE_MAX:
             self._enforce_quota(owned)
         if self._values.total > FACTS_TOTAL_SIZE_MAX:
@@ -261,6 +290,27 @@ class Facts:
         if previous is not None:
             self._dropped.append(previous)
         return FactOutcome.REFUSED
+
+    def refill(self) -> None:
+        """Move a batch of facts from the overflow store back to the main store, as far as it has capacity.
+
+        A sync does that only for facts that the peer has. A value that its owner lost in a restart may be nowhere
+        else, and the owner deletes it only after it has caused a sync.
+        """
+        if not self.overflow.size:
+            return
+        remaining = REFILLED_AT_ONCE
+        for owner in self.overflow.owners():
+            if self._status_of(owner) is not Status.ALIVE:  # its values would be the first to be evicted
+                continue
+            owned = self._owned[owner]
+            for fact in list(islice(self.overflow.of(owner).values(), remaining)):
+                if self._values.total + _weigh(fact) > FACTS_TOTAL_SIZE_MAX:
+                    return
+                if not owned.has_quota_for(fact):
+                    break
+                self._put(owned, fact)
+                remaining -= 1
 
     def _merge_watermark(self, owned: _Owned, watermark: Fact) -> None:
         """Store a watermark, and drop its owner's other facts up to its version."""

@@ -5,7 +5,7 @@ retransmitting, and when a sync fails. It repeats a request after as long as the
 open makes the node's view incomplete.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from operator import attrgetter
 
@@ -20,7 +20,7 @@ from shoal.protocol.swim.relay.link import BATCH_SHARE, FAILOVER_TIMEOUTS
 from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.fact import WATERMARK_KEY
+from shoal.protocol.wire.fact import WATERMARK_KEY, Fact
 from shoal.protocol.wire.relay import FactRequest
 from shoal.protocol.wire.statement import RELAYS_FACTS
 
@@ -97,8 +97,7 @@ class Fallback:
         context = self._context
         facts = context.membership.facts
         owner = context.membership.get(id)
-        can_close = owner is not None and owner.is_live and not context.silent and not facts.is_full
-        if owner is None or not can_close or not facts.has_gap_in(id):
+        if owner is None or not facts.has_gap_in(id) or not self._can_help(owner):
             self._close(id)
             return
         gap = self._gaps[id]
@@ -118,6 +117,14 @@ class Fallback:
         backoff_s = max(context.settings.gossip_interval_s, now - gap.opened_at)
         next_at = now + min(backoff_s, BACKOFF_MAX_INTERVALS * interval_s)
         context.timers.arm(next_at if gap.is_overdue else min(next_at, overdue_at), Timer.FACT_GAP, id)
+
+    def _can_help(self, owner: Member) -> bool:
+        """Return whether contacting an owner can improve the copy of its facts."""
+        facts = self._context.membership.facts
+        if not owner.is_live or self._context.silent:
+            return False
+        # A full store has no capacity for more, but may list deleted values that no sync will show to their owner.
+        return not facts.is_full or bool(_leftovers(owner, facts.overflow.of(owner.id).values()))
 
     def _is_arriving(self, now: float, owner: Member, gap: _Gap) -> bool:
         """Return whether all of an owner's facts are still on their way, as after its start."""
@@ -150,9 +157,10 @@ class Fallback:
 
     def _request(self, now: float, owner: Member) -> None:
         facts = self._context.membership.facts
-        self._tunnels.send(now, owner.id, (FactRequest(facts.digest(owner.id).verified_version),))
+        if not facts.is_full:
+            self._tunnels.send(now, owner.id, (FactRequest(facts.digest(owner.id).verified_version),))
         # A process can delete what the one before it published only once it hears of it.
-        leftovers = [fact for fact in facts.of(owner.id).values() if fact.value and fact.version <= owner.record.begun]
+        leftovers = _leftovers(owner, facts.copy_of(owner.id))
         if leftovers:
             self._tree.send_directly(now, owner.record, leftovers[:LEFTOVERS_MAX])
 
@@ -167,3 +175,8 @@ class Fallback:
         facts = sorted((fact for fact in own.values() if fact.version > request.after), key=attrgetter("version"))
         self._responses.spend(now, 1 + len(own) // SCANNED_PER_TOKEN + len(facts))
         self._tree.send_directly(now, member.record, facts if watermark is None else [*facts, watermark])
+
+
+def _leftovers(owner: Member, facts: Iterable[Fact]) -> list[Fact]:
+    """Return the values among an owner's facts that an earlier process published."""
+    return [fact for fact in facts if fact.value and fact.version <= owner.record.begun]

@@ -76,6 +76,7 @@ class AntiEntropy:
         context = self._context
         context.answered_at, context.answered_by = now, peer
         times = context.times.of(peer)
+        context.membership.facts.refill()  # equal hashes say nothing about the overflow store
         if view_hash == context.membership.hash.hint:
             times.agreed_at = now
             times.differs = False
