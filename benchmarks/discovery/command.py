@@ -32,8 +32,8 @@ from shoal.simulations.processes.child import signals_interrupt
 
 RELEASE = "0.3.0"
 PARTS = ("changes", "load", "limit", "scrape", "propagation", "failover")
-PREVIOUS_RELEASE = "0.5.0"
-RECENT_RELEASES = (PREVIOUS_RELEASE, "0.4.0")
+PREVIOUS_RELEASE = "0.6.0"
+RECENT_RELEASES = (PREVIOUS_RELEASE, "0.5.0", "0.4.0")
 """0.4.0 shows the effect of the relay tree, because it has none."""
 PRODUCTS = {"shoal": "Shoal", **{version: f"Shoal {version}" for version in RECENT_RELEASES}, "consul": "Consul"}
 
@@ -130,9 +130,9 @@ def command(
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
-    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside 0.5.0.
+    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside 0.6.0.
 
-    `propagation` times changes until watchers on other hosts have them, beside Consul, 0.4.0 and 0.5.0. It needs root.
+    `propagation` times changes until other hosts have them, beside Consul and the releases since 0.4.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
 
     `failover` times `db.query.consul` in two datacenters after a power cut, beside Consul. It needs root, and takes ten

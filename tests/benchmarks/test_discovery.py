@@ -27,7 +27,7 @@ def test_tiny_run_fills_the_table():
 
 def test_scrape_measures_the_previous_release_too():
     readings = PARTS["scrape"].measure(this_machine(), is_tiny=True).readings
-    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.5.0") for key, _, _ in SCRAPE_ROWS}
+    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.6.0") for key, _, _ in SCRAPE_ROWS}
     assert readings["shoal: 20 services largest size"].median > readings["shoal: 20 services smallest size"].median
 
 

@@ -1,5 +1,7 @@
 """External nodes stay in their datacenter through upgrades, restarts and renames."""
 
+import signal
+
 import pytest
 
 from shoal.client import Client
@@ -100,7 +102,7 @@ def test_mixed_cluster_rejects_a_second_node_until_it_is_upgraded(released, clus
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("released", ["0.5.0"], indirect=True)
+@pytest.mark.parametrize("released", ["0.5.0", "0.6.0"], indirect=True)
 def test_released_member_that_joins_later_sees_the_nodes_with_unique_names(released, cluster):
     east = cluster.make("e1", "--datacenter", "east")
     west = cluster.make("w1", "--datacenter", "west")
@@ -114,7 +116,9 @@ def test_released_member_that_joins_later_sees_the_nodes_with_unique_names(relea
 
 
 @pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
-@pytest.mark.parametrize("release", [*(pytest.param(one, marks=pytest.mark.long) for one in EARLIER_RELEASES), "0.5.0"])
+@pytest.mark.parametrize(
+    "release", [*(pytest.param(one, marks=pytest.mark.long) for one in EARLIER_RELEASES), "0.5.0", "0.6.0"]
+)
 def test_stored_node_resolves_after_an_upgrade_that_renames_the_site(tmp_path, release, source):
     flags = ("--license", str(tmp_path / "first.license"), "--acl", "--consul-http", "127.0.0.1:0")
     agent = AgentProcess("n1", tmp_path, ("--profile", "local", *flags))
@@ -128,5 +132,10 @@ def test_stored_node_resolves_after_an_upgrade_that_renames_the_site(tmp_path, r
         try:
             agent.start("--datacenter", datacenter)
             wait_until("the node is listed", lambda: listed() == expected, 30)
+            if release == "0.6.0":
+                # Its data names the former datacenter, and the new name is saved a moment after the nodes have moved.
+                # After a kill in between, the second rename would look for them under the former name.
+                agent.send_signal(signal.SIGTERM)
+                assert agent.wait_end() == 0
         finally:
             agent.kill()

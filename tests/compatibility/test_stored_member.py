@@ -1,15 +1,21 @@
-"""The data of a released cluster member opens whole. `write_member` and `write_tls` describe the archives."""
+"""The data of a released cluster member opens whole.
+
+`write_member`, `write_tls` and `write_catalog` describe the archives.
+"""
 
 import socket
 import sys
 import time
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 
 import pytest
 
+from shoal.client import Client, ClientError
 from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import OFF, AgentProcess, run_shoal
+from shoal.simulations.processes.cluster import Cluster
 from tests.compatibility.archives import unpack, without_new_fields
+from tests.compatibility.write_catalog import DATACENTERS, catalog, external_instances, lost_services
 from tests.compatibility.write_member import (
     ADDRESSES,
     KINDS,
@@ -38,7 +44,7 @@ main()
 
 
 @contextmanager
-def silent_peers():
+def silent_peers(*more):
     """Bind the stored peers' ports, so that the agent dials no other program. Concurrent test runs take turns."""
 
     def try_bind(held, address):
@@ -50,7 +56,7 @@ def silent_peers():
         return True
 
     with ExitStack() as stack:
-        for name in ("issuer", "crashed", "retired"):
+        for name in ("issuer", "crashed", "retired", *more):
             for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
                 held, address = stack.enter_context(socket.socket(type=kind)), ADDRESSES[name]
                 held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # for TIME_WAIT
@@ -103,7 +109,7 @@ def check_join_tokens_are_redeemed(agent, secrets):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"])
 def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
     """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -126,7 +132,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -146,7 +152,7 @@ def test_spooled_entries_join_the_journal_once(tmp_path, release):
             agent.kill()
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
 def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
     """Without `state.db`, only `inherited.json` has the region and requires a token."""
     agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
@@ -164,7 +170,7 @@ def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
 def test_peer_states_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(f"{release}-member", source, agent, tmp_path)
@@ -190,7 +196,7 @@ def tls_cluster(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory"])
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
 def test_stored_certificates_are_served(tls_cluster, tmp_path):
     """The host starts first, so it has no signer to ask."""
     signer, host, expected = tls_cluster
@@ -203,7 +209,7 @@ def test_stored_certificates_are_served(tls_cluster, tmp_path):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
 def test_stored_ca_renews_the_certificates(tls_cluster, tmp_path):
     signer, host, expected = tls_cluster
 
@@ -216,3 +222,47 @@ def test_stored_ca_renews_the_certificates(tls_cluster, tmp_path):
     host.start()
     signer.start(join=[host.gossip])
     wait_until("both have a new certificate", lambda: is_renewed(signer) and is_renewed(host), 60)
+
+
+@pytest.fixture
+def two_sites(tmp_path, release, source):
+    """Yield the cluster of a `write_catalog` archive, not yet started, and the catalog that its n1 served."""
+    cluster = Cluster(tmp_path, ("--profile", "local", "--consul-http", "127.0.0.1:0"))
+    for name, datacenter in DATACENTERS.items():
+        cluster.make(name, "--datacenter", datacenter)
+    expected = unpack(f"{release}-catalog", source, cluster.seed, tmp_path)
+    with silent_peers("n1"):  # every agent gets a new address
+        for agent in cluster.agents:
+            set_clock_back(agent, expected["killed_at"])
+        try:
+            yield cluster, expected["catalog"]
+        finally:
+            cluster.take_down()
+
+
+def wait_served(agent, read, expected):
+    """Wait until `read`, given a function that fetches JSON from the agent, returns the expected value."""
+    get = Client(agent.listening["consul_http"], agent.token).get
+
+    def is_served():
+        with suppress(ClientError):  # an agent with a partial view rejects some lookups
+            return read(get) == expected
+
+    wait_until(f"{agent.name} serves {expected}", is_served, 60)
+
+
+@pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
+@pytest.mark.parametrize("release", ["0.6.0"])
+def test_stored_external_nodes_and_losses_are_served(two_sites):
+    """The stale agent starts first, to show that it has what n1's stored deregistration and dismissal must override."""
+    cluster, expected = two_sites
+    assert (set(expected["east"]), set(expected["west"]), expected["lost"]) == ({"printer", "db1"}, {"db1"}, ["queue"])
+    stale = cluster.agent("stale")
+    stale.start()
+    wait_served(stale, lambda get: "scanner" in external_instances(get, "east"), True)
+    wait_served(stale, lost_services, ["cache"])
+    for _ in range(2):
+        cluster.take_down()
+        cluster.start_made()
+        for agent in cluster.agents:
+            wait_served(agent, catalog, expected)
