@@ -15,6 +15,7 @@ from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.compare.network import why_no_switch
 from shoal.benchmarks.discovery.agents import open_shoal, running_consul
 from shoal.benchmarks.discovery.changes import Samples, Sizes, measure_changes
+from shoal.benchmarks.discovery.external import SCALE, TINY_SCALE, measure_external
 from shoal.benchmarks.discovery.failover import SCHEDULE, TINY_SCHEDULE, measure_failover
 from shoal.benchmarks.discovery.hosts import running_hosts
 from shoal.benchmarks.discovery.load import Catalog, fill, measure_newcomer, measure_restart
@@ -29,9 +30,12 @@ from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.child import signals_interrupt
+from shoal.simulations.processes.private_network import why_no_network
 
 RELEASE = "0.3.0"
-PARTS = ("changes", "load", "limit", "scrape", "propagation", "failover")
+PARTS = ("changes", "load", "limit", "scrape", "external", "propagation", "failover")
+ON_SWITCH = {"propagation", "failover"}
+"""The parts in which each agent has its own network."""
 PREVIOUS_RELEASE = "0.6.0"
 RECENT_RELEASES = (PREVIOUS_RELEASE, "0.5.0", "0.4.0")
 """0.4.0 shows the effect of the relay tree, because it has none."""
@@ -108,7 +112,7 @@ TARGET_RATIOS = {
 @click.command("discovery")
 @click.option("--only", multiple=True, type=click.Choice(PARTS), help="Measure only this part. Repeatable.")
 @click.option("--alone", "is_alone", is_flag=True, help="Measure only this tree, without Consul or the release.")
-@click.option("--agents", type=click.IntRange(5, 100), help="The cluster's size. Default: 20.")
+@click.option("--agents", type=click.IntRange(5, 100), help="The cluster's size. Default: 20, or 5 for `external`.")
 @click.option("--product", "products", multiple=True, type=click.Choice(list(PRODUCTS)),
               help="Measure only this product. Repeatable.")  # fmt: skip
 @click.option("--row", "rows", multiple=True, type=click.Choice(list(WORKLOADS)),
@@ -137,20 +141,24 @@ def command(
 
     `failover` times `db.query.consul` in two datacenters after a power cut, beside Consul. It needs root, and takes ten
     minutes.
+
+    `external` measures idle agents and newcomers with 0 and 999 external entries, in alternating rounds with 0.6.0. It
+    needs root, and takes half an hour. With `--only external`, --agents sets its size and selects no other part.
     """
     machine = this_machine()
-    parts = {*only, "propagation"} if agents or products or rows or loss else set(only or PARTS)
+    selects_propagation = products or rows or loss or (agents and "external" not in only)
+    parts = {*only, "propagation"} if selects_propagation else set(only or PARTS)
     if is_alone and products:
         raise click.UsageError("--alone cannot be combined with --product")
     products = ("shoal",) if is_alone else products or tuple(PRODUCTS)
+    scale = TINY_SCALE if is_tiny else SCALE
+    scale = replace(scale, agent_count=agents or scale.agent_count)
     agents = agents or (TINY_SIZES if is_tiny else SIZES).agent_count
     plan = Plan(rows or tuple(WORKLOADS), loss)
     if is_tiny:
         plan = replace(plan, lone_count=2, steady_s=1, deploy_s=1)
-    on_switch = sorted(parts & {"propagation", "failover"})
-    needs_consul = ("changes" in parts and not is_alone) or (on_switch and "consul" in products)
-    if on_switch and (reason := why_no_switch()):
-        raise click.ClickException(f"cannot measure {' or '.join(on_switch)}: {reason}; choose other parts with --only")
+    needs_consul = ("changes" in parts and not is_alone) or (parts & ON_SWITCH and "consul" in products)
+    _check_networks(parts)
     failures: list[str] = []
     figures: list[Figure] = []
     try:
@@ -158,6 +166,9 @@ def command(
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as name:
             directory = Path(name)
             figures += _measure_catalogs(directory, parts, is_alone=is_alone, is_tiny=is_tiny)
+            if "external" in parts:
+                trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+                figures += measure_external(directory, trees, PREVIOUS_RELEASE, scale)
             if "propagation" in parts:
                 samples, failures = _measure_products(directory, products, agents, plan)
                 figures += _summarize(samples, PROPAGATION_ROWS, "consul")
@@ -178,6 +189,15 @@ def command(
     if failures:
         raise click.ClickException("; ".join(failures))
     return 0
+
+
+def _check_networks(parts: set[str]) -> None:
+    """Raise `ClickException` if a part needs network namespaces that cannot be created here."""
+    on_switch = sorted(parts & ON_SWITCH)
+    if on_switch and (reason := why_no_switch()):
+        raise click.ClickException(f"cannot measure {' or '.join(on_switch)}: {reason}; choose other parts with --only")
+    if "external" in parts and (reason := why_no_network()):
+        raise click.ClickException(f"cannot measure external: {reason}; choose other parts with --only")
 
 
 def _measure_catalogs(directory: Path, parts: set[str], *, is_alone: bool, is_tiny: bool) -> Iterator[Figure]:
