@@ -137,6 +137,7 @@ MIXED_VERSION_TESTS := \
     "$(ROLLING_UPGRADE)[$(PREVIOUS_RELEASE)]" \
     tests/compatibility/test_mixed_catalog.py \
     tests/compatibility/test_mixed_limits.py \
+    tests/compatibility/test_mixed_records.py \
     tests/compatibility/test_mixed_status.py \
     tests/compatibility/test_mixed_tls.py
 PYTEST_NO_SKIPS := $(PYTEST) -p tests.support.no_skips --durations 5

@@ -1,18 +1,15 @@
 """External nodes stay in their datacenter through upgrades, restarts and renames."""
 
-import signal
-
 import pytest
 
-from shoal.client import Client
 from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
 from shoal.simulations.processes.cluster import Cluster
 from tests.compatibility.archives import unpack
+from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-EAST, WEST = "10.1.0.9", "10.2.0.9"
 EARLIER_RELEASES = ("0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0")
 
 
@@ -23,34 +20,6 @@ def cluster(tmp_path):
         yield cluster
     finally:
         cluster.take_down()
-
-
-def consul(agent):
-    return Client(agent.listening["consul_http"], agent.token)
-
-
-def register(agent, address, node="db1"):
-    check = {"CheckID": "up", "ServiceID": "db", "Status": "passing"}
-    body = {"Node": node, "Address": address, "Service": {"Service": "db"}, "Check": check}
-    return consul(agent).exchange("PUT", "/v1/catalog/register", {}, body).status
-
-
-def deregister(agent):
-    return consul(agent).exchange("PUT", "/v1/catalog/deregister", {}, {"Node": "db1"}).status
-
-
-def expect(agents, **addresses):
-    """Wait until all agents list these passing instances, each with its check, by datacenter."""
-
-    def listed(agent, datacenter):
-        found = consul(agent).get("/v1/health/service/db", {"dc": datacenter, "passing": "1"})
-        return sorted(one["Node"]["Address"] for one in found if one["Checks"])
-
-    def agrees(agent):
-        known = consul(agent).get("/v1/catalog/datacenters")
-        return all(name in known and listed(agent, name) == wanted for name, wanted in addresses.items())
-
-    wait_until(f"all list {addresses}", lambda: all(map(agrees, agents)), 30)
 
 
 def test_two_sites_keep_their_own_node_when_one_is_renamed(cluster):
@@ -132,10 +101,5 @@ def test_stored_node_resolves_after_an_upgrade_that_renames_the_site(tmp_path, r
         try:
             agent.start("--datacenter", datacenter)
             wait_until("the node is listed", lambda: listed() == expected, 30)
-            if release == "0.6.0":
-                # Its data names the former datacenter, and the new name is saved a moment after the nodes have moved.
-                # After a kill in between, the second rename would look for them under the former name.
-                agent.send_signal(signal.SIGTERM)
-                assert agent.wait_end() == 0
         finally:
             agent.kill()

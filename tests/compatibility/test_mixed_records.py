@@ -1,0 +1,89 @@
+"""External entries outlive their hosts in mixed clusters, and through rollbacks."""
+
+import shutil
+import signal
+
+import pytest
+
+from shoal.simulations.processes.agent_process import COMMAND
+from shoal.simulations.processes.cluster import Cluster
+from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
+from tests.support.polling import wait_until
+
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
+    try:
+        yield cluster
+    finally:
+        cluster.take_down()
+
+
+def stop(*agents):
+    for agent in agents:
+        agent.send_signal(signal.SIGTERM)
+    assert {agent.wait_end() for agent in agents} == {0}
+
+
+def start(agent, command, *seeds):
+    agent.command = command
+    agent.start(join=[seed.gossip for seed in seeds])
+    wait_until("it has synced", lambda: consul(agent).exchange("GET", "/v1/catalog/nodes", {}).status == 200, 60)
+
+
+@pytest.mark.parametrize("released", ["0.5.0", "0.6.0"], indirect=True)
+def test_entry_survives_the_rollback_of_the_host_that_took_it(released, cluster):
+    east = cluster.make("e1", "--datacenter", "east")
+    writer, neighbor = (cluster.make(name, "--datacenter", "west") for name in ("w1", "w2"))
+    cluster.start_made()
+    expect(cluster.agents, east=[], west=[])
+    assert register(writer, WEST) == 200
+    expect(cluster.agents, west=[WEST])
+    stop(writer)
+    start(writer, released, east)
+    for _ in range(20):
+        for agent in (east, neighbor):
+            assert len(consul(agent).get("/v1/health/service/db", {"dc": "west", "passing": "1"})) == 1
+    expect(cluster.agents, east=[], west=[WEST])
+    assert deregister(writer) == 200
+    expect(cluster.agents, west=[])
+    stop(writer)
+    start(writer, COMMAND, east)
+    expect(cluster.agents, west=[])
+
+
+@pytest.mark.parametrize("released", ["0.6.0"], indirect=True)
+def test_rollback_of_the_whole_cluster_keeps_what_a_former_host_wrote(released, cluster):
+    first, second, writer = (cluster.make(name, "--datacenter", "east") for name in ("e1", "e2", "e3"))
+    cluster.start_made()
+    assert (register(writer, WEST), register(writer, EAST, "db2"), deregister(writer)) == (200, 200, 200)
+    expect(cluster.agents, east=[EAST])
+    writer.send_signal(signal.SIGINT)
+    assert writer.wait_end() == 0
+    stop(first, second)
+    for agent in (first, second):
+        agent.command = released
+        agent.start()
+    wait_until("they have met", lambda: first.sees("e2", "alive") and second.sees("e1", "alive"), 60)
+    expect([first, second], east=[EAST])
+
+
+@pytest.mark.parametrize("released", ["0.6.0"], indirect=True)
+def test_entry_of_a_released_member_outlives_it(released, cluster):
+    new = cluster.make("new", "--datacenter", "east")
+    old = cluster.make("old", "--datacenter", "east")
+    old.command = released
+    cluster.start_made()
+    assert register(old, EAST) == 200
+    expect(cluster.agents, east=[EAST])
+    old.kill()
+    shutil.rmtree(old.data_dir)
+    start(old, released, new)
+    expect(cluster.agents, east=[EAST])
+    assert register(old, WEST) == 200
+    expect(cluster.agents, east=[WEST])
+    assert deregister(new) == 200
+    expect(cluster.agents, east=[])
