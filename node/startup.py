@@ -50,6 +50,7 @@ from shoal.protocol.wire.statement import (
     CAPABILITIES,
     COUNTS_FACTS,
     EXPORTS_CATALOG,
+    NAMES_MISSING,
     SCOPES_EXTERNAL_NODES,
     SIGNS_CERTIFICATES,
 )
@@ -251,6 +252,7 @@ async def _make_node(
 def _compose_profile(config: Config, state: State, advertised: Address, license_id: str, is_signer: bool) -> Profile:
     """Return this node's profile, from its configuration and the changes made while it ran."""
     changed_name = state.store.load_display_name()
+    capabilities = CAPABILITIES | COUNTS_FACTS | SCOPES_EXTERNAL_NODES | NAMES_MISSING
     return Profile(
         id=state.identity.id,
         public_key=state.identity.public_key,
@@ -262,5 +264,5 @@ def _compose_profile(config: Config, state: State, advertised: Address, license_
         license_id=license_id,
         display_name=config.display_name if changed_name is None else changed_name,
         tags=config.replace(tags=state.changed_tags(config.tags)).record_tags(),
-        capabilities=CAPABILITIES | COUNTS_FACTS | SCOPES_EXTERNAL_NODES | (SIGNS_CERTIFICATES if is_signer else 0),
+        capabilities=capabilities | (SIGNS_CERTIFICATES if is_signer else 0),
     )

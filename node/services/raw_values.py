@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Iterable
 
 from shoal.node.services.publisher import Publish
+from shoal.node.view.missing_fact import MISSING_KEY
 from shoal.protocol.catalog.check import CHECK_PREFIX
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX, MULTI_SITE_KEY
 from shoal.protocol.catalog.horizon import is_horizon_key
@@ -26,6 +27,7 @@ RESERVED_KEYS = {
     NODE_MANIFEST_KEY: "the manifest of its checks",
     TAGS_KEY: "its tags",
     IN_DOUBT_KEY: "the state of its view",
+    MISSING_KEY: "the members that it misses",
     COUNT_KEY: "the number of its facts",
     REJECTED_KEY: "the responses of its seeds",
 }

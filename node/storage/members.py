@@ -5,7 +5,7 @@ Times are seconds on the clock of the run that wrote them, and each start rewrit
 some rows wrong and others right.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 from typing import Self
 
@@ -61,11 +61,13 @@ class ClockReading(msgspec.Struct, frozen=True):
     unix_time: float
     boot_id: str
     uptime_s: float
+    gaps: tuple[tuple[int, int], ...] | None = None
+    """The periods that the list does not cover (`node.view.gaps`). None if 0.6.0 or older wrote the reading."""
 
     @classmethod
-    def take(cls, at: float) -> Self:
+    def take(cls, at: float, gaps: Iterable[tuple[int, int]] = ()) -> Self:
         """Read the machine's clocks."""
-        return cls(at, wall_time(), boot_id(), current_host().uptime_s())
+        return cls(at, wall_time(), boot_id(), current_host().uptime_s(), tuple(gaps))
 
     def is_from_this_boot(self) -> bool:
         """Return whether the machine's uptime can measure the age of the reading."""

@@ -15,6 +15,8 @@ from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.datacenters import PeerDatacenters, Trust
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
+from shoal.node.view.missing_fact import MISSING_KEY
+from shoal.node.view.witnesses import Witnesses
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.probe import ANSWERED_INTERVALS
@@ -30,6 +32,7 @@ from shoal.protocol.swim.effects import (
     Synced,
 )
 from shoal.protocol.swim.members.coverage import Coverage, coverage
+from shoal.protocol.swim.members.fact_digest import IN_DOUBT_KEY
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import (
     ARRIVING,
@@ -78,6 +81,7 @@ class Completeness:
         self._peers = driver.engine.context.peers
         self._members = members
         self._counts = FactCounts(driver)
+        self._witnesses = Witnesses(driver, members, self._counts)
         self._datacenters = PeerDatacenters(self._peers)
         self._trusted_datacenters: frozenset[str] = frozenset()
         self._on_change = on_change
@@ -215,6 +219,7 @@ class Completeness:
         """Change what the node expects: it is about to join a cluster, or is alone by design."""
         self._peers.start(self._driver.now, {}, first_sync)
         self._peers.is_provisional = is_provisional
+        self._members.gaps.start_over()
         self._on_members_changed(MembersChanged(None))
 
     def establish(self) -> None:
@@ -248,6 +253,9 @@ class Completeness:
 
     def _on_fact(self, effect: FactMerged) -> None:
         if self._counts.handle_fact(effect):
+            self._arm()
+        if effect.fact is not None and effect.fact.key in (MISSING_KEY, IN_DOUBT_KEY):
+            self._witnesses.handle_fact(effect.fact)
             self._arm()
         member = self._membership.get(effect.owner)
         if member is None:
@@ -308,6 +316,7 @@ class Completeness:
             is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
             self._peers.set_suspected(id, is_suspected=is_suspected)
             self._datacenters.update(id, self._members.known(id))
+        self._witnesses.handle_members_changed(ids)
         self._update()
         self._members.store(ids)
         self._arm()
@@ -373,6 +382,7 @@ class Completeness:
         delivered = [member.id for member in self._listed(ARRIVING, AWAITED) if self._has_delivered(source, member)]
         self._peers.handle_synced(now, delivered)
         self._members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
+        self._witnesses.handle_synced(source)
         self._update()
         self._sync_with_older_release()
 
@@ -424,6 +434,8 @@ class Completeness:
         self._members.advance()
         if now >= self._counts.next_deadline:
             self._counts.publish_count()
+        if now >= self._witnesses.next_deadline:
+            self._witnesses.review()
         self._update()
 
     def _update(self) -> None:
@@ -488,7 +500,8 @@ class Completeness:
 
     def _arm(self) -> None:
         view_deadline = self._peers.next_deadline(self._driver.now)
-        self._timer.deadline = min(view_deadline, self._members.next_deadline, self._counts.next_deadline)
+        deadlines = (self._members.next_deadline, self._counts.next_deadline, self._witnesses.next_deadline)
+        self._timer.deadline = min(view_deadline, *deadlines)
 
 
 def _had_left(member: Member) -> bool:

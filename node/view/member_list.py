@@ -3,11 +3,11 @@
 The engine starts with an empty list, because stored statements may be stale and must not be gossiped. A stored member
 that the engine does not list is *remembered*. One that had failed or left is shown at once. One that was live is shown
 as failed when its timeouts have passed. It stays until it is reaped, pruned, revoked or replaced, or until a sync
-shows that the cluster has removed it.
+shows that the cluster has removed it (`drop_removed` and `witnesses`).
 """
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from math import inf
 from typing import Final
@@ -17,20 +17,22 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.entry import MISSING, REPORTED, ListEntry, combine
+from shoal.node.view.gaps import Gap, Gaps
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind, RevocationMerged
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
-from shoal.protocol.swim.peer_table import AWAITED, GONE, FirstSync, PeerState
+from shoal.protocol.swim.peer_table import AWAITED, GONE, FirstSync, Input, PeerState
 from shoal.protocol.swim.reconnect import ALONE_PACE
 from shoal.protocol.swim.values.evidence import NOTES, Cause, Evidence
-from shoal.protocol.ulid import MemberId, format_ulid
+from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 
 SAVE_DELAY_S: Final = 5.0
 """How long updates are collected for one write. Joins, returns and leaves are written at once."""
 VERDICT_DELAY_S: Final = 0.5
 """The same for failures. Handlers get a failure again if a crash loses it, but those of a rack should share writes."""
+_REMOVED_NOTE: Final = "the cluster removed it while this node was not running"
 
 _log = logging.getLogger("shoal.node")
 
@@ -47,6 +49,9 @@ class MemberList:
         self._past: dict[MemberId, ListEntry] = {}
         """What earlier runs knew of the members that are listed or remembered. It never grows after the start."""
         self._remembered: set[MemberId] = set()
+        self.written_off: set[MemberId] = set()
+        """The awaited members that have a witness. If they stay silent, they are dropped instead of shown as failed."""
+        self.gaps = Gaps(self._context.settings.reap_after_s)
         self._names = NameIndex()
         """The names of the remembered members."""
         self._reported: dict[MemberId, Evidence] = {}
@@ -106,6 +111,16 @@ class MemberList:
         """Return whether a member is known only from an earlier run."""
         return id in self._remembered
 
+    @property
+    def remembers_any(self) -> bool:
+        """Whether any member is known only from an earlier run."""
+        return bool(self._remembered)
+
+    def missed(self, *, with_awaited: bool = True) -> set[MemberId]:
+        """Return the remembered members that have failed, and optionally those that may yet respond."""
+        statuses = (Status.FAILED, Status.ALIVE, Status.SUSPECT) if with_awaited else (Status.FAILED,)
+        return {id for id in self._remembered if self._past[id].status in statuses}
+
     def is_from_earlier_run(self, id: MemberId) -> bool:
         """Return whether this node knew a member before it started."""
         return id in self._past
@@ -159,8 +174,12 @@ class MemberList:
 
         self._expect([id for id, state in states.items() if state is not GONE or not self._past[id].is_gone])
         self.is_restored = is_member and clock is not None
-        if self.is_restored:
+        if self.is_restored and clock is not None:
             self._peers.start(now, states, FirstSync.RESTARTED)
+            before_creation = Gap(0, ulid_time_ms(self._context.own_id))  # an older release may have had it open
+            self.gaps.restore([before_creation] if clock.gaps is None else clock.gaps, int(clock.unix_time * 1_000))
+        else:
+            self.gaps.start_over()
         self._unsaved.update(rows)  # one transaction moves every row, and the stored clock, to this run's clock
         self.flush()
         self._driver.perform([])
@@ -202,7 +221,11 @@ class MemberList:
         elif any(map(self._has_new_status, ids)):
             self._save_at = min(self._save_at, self._driver.now + VERDICT_DELAY_S)
         elif not all(map(self._is_under_suspicion, ids)):
-            self._save_at = min(self._save_at, self._driver.now + SAVE_DELAY_S)
+            self.store_later()
+
+    def store_later(self) -> None:
+        """Store the changes and the gaps within `SAVE_DELAY_S`."""
+        self._save_at = min(self._save_at, self._driver.now + SAVE_DELAY_S)
 
     def _is_urgent(self, id: MemberId) -> bool:
         """Return whether a member has to be stored at once.
@@ -248,7 +271,7 @@ class MemberList:
         self._unsaved = set()
         if rows or self._saved:
             is_member = self._saved or not self._driver.engine.local.has_left  # a stored clock marks a former member
-            self._state.put_members(ClockReading.take(self._driver.now) if is_member else None, rows)
+            self._state.put_members(ClockReading.take(self._driver.now, self.gaps) if is_member else None, rows)
 
     # --- inputs ---------------------------------------------------------------------------------
 
@@ -306,7 +329,15 @@ class MemberList:
             for id in sorted(self._remembered):
                 entry = self._past[id]
                 if entry.listed_until is not None and entry.listed_until >= running_since:
-                    self._reap(id, entry.status, "the cluster removed it while this node was not running")
+                    self._reap(id, entry.status, _REMOVED_NOTE)
+
+    def drop_witnessed(self, ids: Collection[MemberId]) -> None:
+        """Drop remembered members that a witness does not miss. Those that may be booting get their time to respond."""
+        failed = sorted(id for id in ids if self._past[id].is_gone)
+        self.written_off.update(set(ids).difference(failed))
+        self._peers.apply(self._driver.now, Input.ENDED, failed)  # their silence is explained
+        for id in failed:
+            self._reap(id, Status.FAILED, _REMOVED_NOTE)
 
     # --- timeouts -------------------------------------------------------------------------------
 
@@ -317,7 +348,8 @@ class MemberList:
 
     def fail_overdue(self) -> list[Member]:
         """Show the remembered members that have not responded in time as failed, and return them."""
-        overdue = [entry for entry in self._due() if self._is_awaited(entry)]
+        awaited = filter(self._is_awaited, self._due())
+        overdue = [entry for entry in awaited if entry.member.id not in self.written_off]
         for entry in overdue:
             member = entry.member
             if not entry.is_gone:
@@ -359,6 +391,7 @@ class MemberList:
     def _release(self, id: MemberId) -> bool:
         if was_remembered := id in self._remembered:
             self._remembered.remove(id)
+            self.written_off.discard(id)
             self._names.discard(self._past[id].member.name, id, live=False)
         return was_remembered
 

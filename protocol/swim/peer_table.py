@@ -134,6 +134,8 @@ class PeerTable:
         self.first_sync = FirstSync.DONE
         self.is_provisional = False
         """Whether the peers may all be new nodes that the real cluster rejects. A sync does not settle that."""
+        self.awaits_witness = False
+        """Whether a sync can show that a remembered member was removed."""
         self.needs_sync = False
         """Whether a sync can change a state. It is kept up to date because every ack reads it."""
         self.doubt_s = DOUBT_INTERVALS * settings.probe_interval_s
@@ -407,7 +409,8 @@ class PeerTable:
         has_undecided_peers = self._suspects or self.count(AWAITED, SILENT)
         if not has_undecided_peers:
             self._newcomers.clear()
-        self.needs_sync = self.first_sync is not FirstSync.DONE or bool(self.count(ARRIVING) or self.doubted_count)
+        lacks_facts = self.first_sync is not FirstSync.DONE or bool(self.count(ARRIVING) or self.doubted_count)
+        self.needs_sync = lacks_facts or self.awaits_witness
         return believed
 
     def _is_loss_over(self, now: float) -> bool:

@@ -104,6 +104,8 @@ LEFT_ON_ERROR = 512
 """Set among the capability bits of a leave that an error caused. Older releases see an ordinary leave."""
 SCOPES_EXTERNAL_NODES = 2_048
 """The capability bit of a node that keeps the external nodes of different datacenters apart."""
+NAMES_MISSING = 8_192
+"""The capability bit of a node that publishes which remembered members it misses."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15

@@ -23,6 +23,8 @@ class SyncReason(Enum):
     """A contact does not respond to pings. UDP may be blocked, or a handshake may reveal a rejection."""
     IN_DOUBT = "in_doubt"
     """The same for a peer that keeps this node's view from being complete."""
+    WITNESS = "witness"
+    """The peer can show that the cluster has removed a member that this node remembers."""
     PUSH_TO_OLDER = "push_to_older"
     """The peer runs an older release, and lacks facts that datagrams cannot bring it."""
     PULL_FROM_OLDER = "pull_from_older"
@@ -56,6 +58,7 @@ POLICIES: Final[Mapping[SyncReason, Policy]] = {
     SyncReason.REFUTATION: Policy(Pool.REPAIR, is_limited=False, is_queued=True),
     SyncReason.UNREACHABLE: Policy(Pool.SEARCH, is_limited=True, is_queued=False),
     SyncReason.IN_DOUBT: Policy(Pool.SEARCH, is_limited=False, is_queued=False),
+    SyncReason.WITNESS: Policy(Pool.SEARCH, is_limited=False, is_queued=False),
     SyncReason.PUSH_TO_OLDER: Policy(Pool.OLDER_RELEASES, is_limited=True, is_queued=True),
     SyncReason.PULL_FROM_OLDER: Policy(Pool.OLDER_RELEASES, is_limited=False, is_queued=False),
 }

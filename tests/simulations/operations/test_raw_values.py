@@ -57,7 +57,8 @@ async def test_entry_cannot_replace_a_raw_value(cluster, key):
 async def test_reserved_keys_are_rejected_before_the_node_uses_them(cluster):
     (n1,) = cluster.machines
     part = part_key(n1.node.local.id, b"sweb", 0)
-    for key in (b"v", b"n", b"i", b"\x00tags", b"\x00count", b"\x00rejected", b"\x00token12345678", part):
+    fixed = (b"v", b"n", b"i", b"\x00tags", b"\x00count", b"\x00rejected", b"\x00missing")
+    for key in (*fixed, b"\x00token12345678", part):
         before = read(n1, n1, key)
         with pytest.raises(InvalidRequest):
             n1.node.publish(key, b"raw")

@@ -1,0 +1,211 @@
+"""Tells a remembered member that the cluster has removed from one that has not returned from a power cut.
+
+No peer lists either, because remembered members are not gossiped. So a node names the ones that it misses in a fact
+(`missing_fact`). A complete peer that neither lists nor names a member is a *witness* that it was removed.
+
+That peer may also never have heard of the member, as when it joined the survivors of a power cut. Only the peer itself
+can tell: the member was then created in one of its `gaps`. It answers by publishing that it is *unsure*, and while any
+member is unsure, there are no witnesses. A gap is closed by a peer that existed before its end and misses nobody.
+
+    this node                           the witness
+    names M, and syncs          ->      becomes unsure if M is from one of its gaps
+    syncs again, a review later <-      still complete, sure and silent about M
+    drops M if it has failed, and otherwise at the deadline at which it would fail
+
+The second sync also shows that the witness did not list M after it became complete.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from math import inf
+from typing import Final
+
+from shoal.node.transport.driver import Driver
+from shoal.node.view.fact_count import FactCounts
+from shoal.node.view.member_list import MemberList
+from shoal.node.view.missing_fact import MISSING_KEY, Missing
+from shoal.protocol.error import InvalidRequest
+from shoal.protocol.status import Status
+from shoal.protocol.swim.facts.pacer import Priority
+from shoal.protocol.swim.members.coverage import Coverage, coverage
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.peer_table import AWAITED, LIVE, PRESENT
+from shoal.protocol.swim.sync.reasons import SyncReason
+from shoal.protocol.ulid import MemberId, ulid_time_ms
+from shoal.protocol.wire.fact import Fact
+from shoal.protocol.wire.statement import NAMES_MISSING
+
+SHRINK_INTERVALS: Final = 10
+"""Probe intervals before the fact drops some of its names. Hosts that boot one by one would each change every copy."""
+
+
+class Witnesses:
+    """Publishes whom this node misses, and drops the remembered members for which there is a witness."""
+
+    def __init__(self, driver: Driver, members: MemberList, counts: FactCounts) -> None:
+        self.next_deadline = inf
+        """When to call `review`."""
+        self._driver = driver
+        self._membership = driver.engine.membership
+        self._peers = driver.engine.context.peers
+        self._interval_s = driver.engine.context.settings.probe_interval_s
+        self._members = members
+        self._gaps = members.gaps
+        self._counts = counts
+        self._names_awaited = False
+        """Whether the fact includes the members that may still be booting. Only a possible witness needs those."""
+        self._published_at = -inf
+        self._first_synced: set[MemberId] = set()
+        """The peers that have synced since the fact last gained a name, and were possible witnesses then."""
+        self._asked: MemberId | None = None
+        """The one whose next sync decides."""
+
+    # --- inputs ---------------------------------------------------------------------------------
+
+    def handle_members_changed(self, ids: list[MemberId]) -> None:
+        """Name the members that are now shown as failed. Call this before the doubt that they caused is withdrawn."""
+        if any(map(self._members.is_remembered, ids)):
+            self._publish()
+        self._schedule()
+
+    def handle_fact(self, fact: Fact) -> None:
+        """Follow a change to a member's doubt, or to whom it misses."""
+        if fact.owner == self._membership.own_id:
+            return
+        if fact.key == MISSING_KEY:
+            missing = Missing.decode(fact.value)
+            if missing.is_unsure:
+                self._members.written_off.clear()
+            if any(map(missing.overlaps, self._gaps)) and not self._own.is_unsure:
+                self._publish()
+        self._schedule()
+
+    def handle_synced(self, peer: Member) -> None:
+        """Count a sync toward a peer's testimony."""
+        self._close_gaps([peer])
+        if self._members.missed() and self._can_testify(peer):
+            self._name_awaited()
+            self._first_synced.add(peer.id)
+            if peer.id == self._asked and not self._is_verdict_blocked():
+                self._members.drop_witnessed(self._omitted_by(peer))
+                self._publish()
+                self._asked = None
+        self._schedule()
+
+    def _schedule(self) -> None:
+        """Review soon if anything is undecided. A burst of changes shares one review."""
+        if self._gaps or self._members.remembers_any or self._own.encode():
+            self._review_in(self._interval_s)
+
+    def _review_in(self, delay_s: float) -> None:
+        self.next_deadline = min(self.next_deadline, self._driver.now + max(delay_s, self._interval_s))
+
+    def review(self) -> None:
+        """Close the gaps that can be closed, update the fact, and sync with a witness if there is one."""
+        self.next_deadline = inf
+        self._close_gaps(self._present())
+        if self._members.missed() and any(map(self._can_testify, self._present())):
+            self._name_awaited()
+        self._publish()
+        if self._own.is_unsure:
+            self._review_in(self._gaps.expires_in_s())
+        self._ask(self._choose_witness())
+
+    # --- what peers say -------------------------------------------------------------------------
+
+    def _present(self) -> Iterator[Member]:
+        """Yield the peers that have not failed or left, oldest first."""
+        yield from filter(None, map(self._membership.get, self._peers.ids(*PRESENT)))
+
+    def _missing_of(self, id: MemberId) -> Missing:
+        fact = self._membership.facts.get(id, MISSING_KEY)
+        return Missing.decode(b"" if fact is None else fact.value)
+
+    def _statements(self) -> Iterator[Missing]:
+        """Yield the facts of all peers. That of a failed one stands, or its restart would change the outcome."""
+        for member in self._membership:
+            if member.id != self._membership.own_id and member.serf_status is not Status.LEFT:
+                yield self._missing_of(member.id)
+
+    def _can_testify(self, peer: Member) -> bool:
+        """Return whether a peer would have named a member that it misses, and this node would have that fact."""
+        facts = self._membership.facts
+        is_current = self._peers.state(peer.id) is LIVE and coverage(facts, peer.record) is Coverage.CURRENT
+        is_capable = bool(peer.record.capabilities & NAMES_MISSING)
+        return is_capable and is_current and not facts.is_full and self._counts.is_complete(peer)
+
+    def _is_undecided(self, peer: Member) -> bool:
+        """Return whether a peer may be about to name a member, or to become unsure."""
+        has_spoken = self._counts.is_complete(peer) or bool(self._missing_of(peer.id).ids)
+        is_capable = bool(peer.record.capabilities & NAMES_MISSING)
+        return is_capable and (self._peers.state(peer.id) is AWAITED or not has_spoken)
+
+    # --- this node as a witness -----------------------------------------------------------------
+
+    def _close_gaps(self, peers: Iterable[Member]) -> None:
+        """Close the gaps that an older peer covers. It would name any member from that time that it does not list."""
+        elders = (peer for peer in peers if self._gaps.has_any_after(ulid_time_ms(peer.id)))
+        elder = next(filter(self._misses_nobody, elders), None) if self._gaps else None
+        if elder is not None and not any(map(self._is_undecided, self._present())):
+            self._gaps.close_after(ulid_time_ms(elder.id))
+            self._members.store_later()
+
+    def _misses_nobody(self, peer: Member) -> bool:
+        return self._can_testify(peer) and self._missing_of(peer.id) == Missing()
+
+    def _is_unsure(self) -> bool:
+        return any(missing.overlaps(gap) for gap in self._gaps for missing in self._statements())
+
+    @property
+    def _own(self) -> Missing:
+        return self._missing_of(self._membership.own_id)
+
+    def _name_awaited(self) -> None:
+        self._names_awaited = True
+        self._publish()
+
+    def _publish(self) -> None:
+        """Bring the fact up to date. Only the removal of some of its names waits."""
+        self._gaps.expire()
+        ids = self._members.missed(with_awaited=self._names_awaited)
+        published = self._own
+        wanted = Missing.of(ids, is_unsure=self._is_unsure())
+        if wanted == published or self._driver.engine.local.has_left:
+            return
+        has_new_name = not all(map(published.names, ids))
+        only_shrinks = bool(ids) and not has_new_name and wanted.is_unsure == published.is_unsure
+        wait_s = self._published_at + SHRINK_INTERVALS * self._interval_s - self._driver.now
+        if only_shrinks and wait_s > 0:
+            self._review_in(wait_s)
+            return
+        if has_new_name:
+            self._first_synced.clear()
+            self._asked = None
+        self._published_at = self._driver.now
+        with suppress(InvalidRequest):  # the quota of facts is used up
+            self._driver.publish(MISSING_KEY, wanted.encode(), priority=Priority.IMMEDIATE)
+
+    # --- finding a witness ----------------------------------------------------------------------
+
+    def _is_verdict_blocked(self) -> bool:
+        return any(one.is_unsure for one in self._statements()) or any(map(self._is_undecided, self._present()))
+
+    def _omitted_by(self, peer: Member) -> Collection[MemberId]:
+        """Return the members that this node has named, and a peer has not."""
+        own = self._own
+        theirs = self._missing_of(peer.id)
+        undecided = self._members.missed() - self._members.written_off
+        return [id for id in undecided if own.names(id) and not theirs.names(id)]
+
+    def _choose_witness(self) -> MemberId | None:
+        """Return the oldest possible witness. A younger one may owe its knowledge to it."""
+        if not self._members.missed() or self._is_verdict_blocked():
+            return None
+        return next((peer.id for peer in self._present() if self._can_testify(peer) and self._omitted_by(peer)), None)
+
+    def _ask(self, witness: MemberId | None) -> None:
+        self._asked = witness if witness in self._first_synced else None
+        self._peers.awaits_witness = witness is not None
+        if witness is not None:
+            self._review_in(self._interval_s)
+            self._driver.perform(self._driver.engine.request_sync(self._driver.now, witness, SyncReason.WITNESS))
