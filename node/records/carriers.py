@@ -254,7 +254,10 @@ class Carriers:
         return sum(precedence(self._membership, id, placement) < own for id in members)
 
     def _room_at(self, item: Item) -> float:
-        """Return when the oldest record of this node may give way, because every member has had it."""
+        """Return when the oldest record of this node may give way: once every member has had it, as a rule."""
+        store, key = item
+        if self.outbox.has_expendable and not store.is_expendable(store.get(key)):
+            return -inf
         oldest_since = self.outbox.oldest_since
         if oldest_since is None or item in self.outbox.displaced or self._membership.live_count <= 1:
             return inf

@@ -42,6 +42,8 @@ class Outbox:
         self._publish = publish
         self._published: dict[Item, _Published] = {}
         """Oldest first."""
+        self._expendable: dict[Item, None] = {}
+        """Those among them that give way first."""
         self._is_saved = False
 
     def __contains__(self, item: Item) -> bool:
@@ -76,11 +78,15 @@ class Outbox:
         self._publish(fact_key, store.encode(record), metadata, priority)
         self._is_saved &= self._published.pop(item, None) is not None
         self._published[item] = _Published(record, metadata, _digest(fact_key), self._driver.now)
+        self._expendable.pop(item, None)
+        if store.is_expendable(record):
+            self._expendable[item] = None
 
     def withdraw(self, item: Item) -> None:
         """Stop publishing a record, if this node does."""
         if self._published.pop(item, None) is not None:
             store, key = item
+            self._expendable.pop(item, None)
             self._is_saved = False
             self._publish(store.encode_key(key), None, b"", Priority.CHANGE)
             store.on_change(key)
@@ -91,13 +97,22 @@ class Outbox:
             self.displace_oldest()
 
     @property
+    def has_expendable(self) -> bool:
+        """Whether this node publishes a record that no lookup needs."""
+        return bool(self._expendable)
+
+    @property
     def oldest_since(self) -> float | None:
-        """When the oldest record was published, if there is any."""
-        return next((one.since for one in self._published.values()), None)
+        """When the record that gives way next was published, if there is any."""
+        return self._published[self._oldest].since if self._published else None
+
+    @property
+    def _oldest(self) -> Item:
+        return next(iter(self._expendable or self._published))
 
     def displace_oldest(self) -> None:
         """Withdraw the oldest record to make room. It stays on the disk of every member that has received it."""
-        item = next(iter(self._published))
+        item = self._oldest
         self.displaced.add(item)
         self.withdraw(item)
 

@@ -68,6 +68,10 @@ class RecordStore(ABC, Generic[K, R]):
         """Return how many live members should publish a record."""
         return CARRIERS
 
+    def is_expendable(self, record: R) -> bool:
+        """Return whether a record should give way to others in a full quota, because no lookup needs it."""
+        return False
+
     def placement(self, key: K) -> Placement:
         """Return which members should publish a record. By default, keys are spread over all of them."""
         return Placement(ring_position(self.encode_key(key)))
@@ -91,6 +95,10 @@ class RecordStore(ABC, Generic[K, R]):
     def keys(self) -> tuple[K, ...]:
         """Return the keys of all records, in the order in which they were first merged."""
         return tuple(self._records)
+
+    def items(self) -> tuple[tuple[K, R], ...]:
+        """Return all records with their keys, in the same order."""
+        return tuple(self._records.items())
 
     def accepts(self, key: K, record: R) -> bool:
         """Return whether `merge` would store a version."""

@@ -24,7 +24,14 @@ from shoal.node.services.multi_site import MultiSite
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.protocol.catalog.check import CHECK_PREFIX, Check, check_key
-from shoal.protocol.catalog.external import EXTERNAL_PREFIX, ExternalEntry, ExternalKey, ExternalNode, Part
+from shoal.protocol.catalog.external import (
+    AHEAD_MAX_MS,
+    EXTERNAL_PREFIX,
+    ExternalEntry,
+    ExternalKey,
+    ExternalNode,
+    Part,
+)
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.loss import REAPING_PREFIX, Reaping
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manifest, decode_token, external_token
@@ -41,9 +48,6 @@ from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.text import fold_name
 
 T = TypeVar("T")
-
-AHEAD_MAX_MS = 100 * 365 * 86_400 * 1_000
-"""External entries dated more than a century ahead are ignored, so that a later timestamp always exists."""
 
 _log = logging.getLogger("shoal.catalog")
 

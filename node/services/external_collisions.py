@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from shoal.node.services.external_entries import ExternalEntries, publication_order
-from shoal.node.services.external_moves import origin_of, plan_copies, plan_tombstones
+from shoal.node.services.external_moves import fits_scope, origin_of, plan_copies, plan_tombstones
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, make_scope
 from shoal.protocol.catalog.manifest import Manifest
@@ -56,7 +56,8 @@ class ExternalCollisions:
                 self.deferred.setdefault(owner, {})[key] = entry, manifest
                 return
             entry = replace(entry, origin=origin)
-            self._vacate_for(key, entry)
+            if self._entries.admits(key, entry):
+                self._vacate_for(key, entry)
         self._entries.put(owner, key, entry, manifest)
 
     def retry(self, owner: MemberId) -> None:
@@ -77,7 +78,7 @@ class ExternalCollisions:
         origin = origin_of(entries, key)
         if not origin or entry.origin in (b"", origin) or (node := entries.node(key)) is None:
             return
-        keys = [one for one in entries.registered_keys(key) if self._has_origin(one, origin)]
+        keys = [one for one in entries.registered_keys(key) if self._moves_to(one, origin)]
         if not entry.body and key not in keys:
             return
         # A member elsewhere may have only some of the entries, and its tombstones would strand the others.
@@ -91,9 +92,9 @@ class ExternalCollisions:
             else:
                 entries.discard(old_key)
 
-    def _has_origin(self, key: ExternalKey, origin: bytes) -> bool:
+    def _moves_to(self, key: ExternalKey, origin: bytes) -> bool:
         entry = self._entries.get(key)
-        return entry is not None and entry.origin in (b"", origin)
+        return entry is not None and entry.origin in (b"", origin) and fits_scope(key, origin)
 
     # --- older releases -------------------------------------------------------------------------
 

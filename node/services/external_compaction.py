@@ -4,7 +4,7 @@ Only the number of tombstones moves a horizon, never a clock. So a cluster that 
 
 A horizon lists the entries that its author knows. One that has not reached the author becomes void with the deleted
 ones, unless it is newer than the horizon. That takes a split during which one side deregisters `TOMBSTONES_KEPT`
-entries of the same scope.
+entries of the same datacenter.
 """
 
 import logging
@@ -18,6 +18,7 @@ from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services import external_horizons
 from shoal.node.services.external_entries import ExternalEntries, publication_order
 from shoal.node.view.completeness import Completeness
+from shoal.protocol.catalog.external import home_of
 from shoal.protocol.catalog.horizon import locate, make_shards
 from shoal.protocol.swim.members.membership import Membership
 
@@ -69,10 +70,10 @@ class ExternalCompaction:
             await yield_if_busy()
             if self._sync.is_partial:
                 return
-            if key.scope != scope or (entry := self._entries.get(key)) is None:
+            if (entry := self._entries.get(key)) is None or home_of(key, entry) != scope:
                 continue
             if entry.body:
-                survivors.append(locate(key))
+                survivors.append(locate(key, entry))
             else:
                 times.append(entry.written_at)
         times.sort()
@@ -87,7 +88,7 @@ class ExternalCompaction:
         if not scopes:
             return
         self._horizons.moved_scopes = set()
-        keys = [key for key in self._entries.keys() if key.scope in scopes]  # noqa: SIM118
+        keys = [key for key, entry in self._entries.items() if home_of(key, entry) in scopes]
         names = []
         for key in sorted(keys, key=publication_order, reverse=True):
             await yield_if_busy()

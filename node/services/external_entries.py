@@ -4,7 +4,9 @@ Every node stores the entries of all datacenters, and the members of an external
 tombstone stays until a horizon replaces it (`external_horizons`), however old it is.
 
 Each service is published with a manifest of all its known checks, whichever member carries them
-(`protocol.catalog.manifest`), and is published again when they change.
+(`protocol.catalog.manifest`), and is published again when they change. A service that arrives ahead of its checks must
+not come to pass for lack of them. Until they are here, this node only repeats the manifest that it received, and does
+not write the service to disk.
 """
 
 from collections import Counter
@@ -21,7 +23,7 @@ from shoal.node.records.store import CARRIERS, RecordStore
 from shoal.node.services.external_horizons import Horizons
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import Check
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, make_scope
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, home_of, make_scope
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
 from shoal.protocol.catalog.parts import published_size
 from shoal.protocol.error import MalformedMessage
@@ -48,7 +50,7 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         self.registered_size = 0
         """How many entries are not tombstones, and their size as facts in bytes."""
         self.tombstone_counts: Counter[bytes] = Counter()
-        """By scope."""
+        """By scope or origin."""
         self.changed = trio.Event()
         """Set when an entry changes, or a member joins, fails or leaves. `ExternalPlacement` resets it."""
         self._on_listing = on_listing
@@ -60,6 +62,8 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         """The registered nodes, by lowercase name."""
         self._manifests: dict[tuple[ExternalKey, MemberId], Manifest] = {}
         """The manifest that each carrier publishes for a service."""
+        self._awaited: dict[ExternalKey, Manifest] = {}
+        """The services whose checks have never matched a manifest here, with the last one received."""
         self._digests: dict[ExternalKey, CheckDigests] = {}
         """Digests of the checks, by the key of their node."""
 
@@ -105,6 +109,10 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         """Return 1 for a tombstone, because no lookup fails while a newcomer waits for one."""
         return CARRIERS if record.body else 1
 
+    def is_expendable(self, record: ExternalEntry) -> bool:
+        """Return whether an entry is a tombstone."""
+        return not record.body
+
     def placement(self, key: ExternalKey) -> Placement:
         """Keep the entries of a node together, in its datacenter."""
         node = self.node(key)
@@ -114,8 +122,16 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         """Return the manifest of a service from the checks that this node knows."""
         if key.part is not Part.SERVICE or not self.body(key):
             return b""
+        return (self._awaited.get(key) or self._compute_manifest(key)).encode()
+
+    def _compute_manifest(self, key: ExternalKey) -> Manifest:
         digests = self._digests.get(key.node_key) or CheckDigests()
-        return Manifest(digests.external_digest(key.id), digests.status(key.id)).encode()
+        return Manifest(digests.external_digest(key.id), digests.status(key.id))
+
+    def queue_row(self, key: ExternalKey, *, is_urgent: bool = True) -> None:
+        """Queue an entry for the disk, unless it is a service that awaits its checks."""
+        if key not in self._awaited or not self.body(key):
+            super().queue_row(key, is_urgent=is_urgent)
 
     # --- changes --------------------------------------------------------------------------------
 
@@ -128,11 +144,29 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         else:
             self._manifests[key, owner] = manifest
         body = self.body(key)
+        if entry is not None and manifest is not None and key.part is Part.SERVICE and self.accepts(key, entry):
+            is_complete = manifest.digest == self._compute_manifest(key).digest
+            if entry.body and (key in self._awaited or not (body or is_complete)):
+                self._awaited[key] = manifest
         self.put_copy(owner, key, entry)
+        self._verify_checks(key)
         if key.scope and key.part is Part.NODE:  # its carriers decide whether it has to move
             self.changed.set()
         if key.part is Part.SERVICE and body and body == self.body(key):
             self._on_listing(key)
+
+    def _verify_checks(self, key: ExternalKey) -> None:
+        if key in self._awaited:
+            digest = self._compute_manifest(key).digest
+            manifests = self.manifests(key)  # none if a carrier's release has no manifests
+            if not manifests or digest in (manifest.digest for manifest in (self._awaited[key], *manifests)):
+                self.stop_awaiting_checks(key)
+                self.queue_row(key)
+                self.on_change(key)
+
+    def stop_awaiting_checks(self, key: ExternalKey) -> None:
+        """Take the checks of a service for complete, as when it is registered again through this node."""
+        self._awaited.pop(key, None)
 
     def _handle_replaced(self, key: ExternalKey, before: ExternalEntry | None, after: ExternalEntry | None) -> None:
         self._count(key, before, -1)
@@ -142,6 +176,8 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         body = self.body(key)
         if body == old_body:
             return
+        if not body:
+            self.stop_awaiting_checks(key)
         if bool(body) != bool(old_body):
             self._index(key, is_registered=bool(body))
         if key.part is Part.NODE:
@@ -157,10 +193,11 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
             self.registered_count += change
             self.registered_size += change * entry_size(key, entry.body)
             return
-        self.tombstone_counts[key.scope] += change
-        if not self.tombstone_counts[key.scope]:
-            del self.tombstone_counts[key.scope]
-        self.horizons.handle_tombstones(self.tombstone_counts[key.scope])
+        scope = home_of(key, entry)
+        self.tombstone_counts[scope] += change
+        if not self.tombstone_counts[scope]:
+            del self.tombstone_counts[scope]
+        self.horizons.handle_tombstones(self.tombstone_counts[scope])
 
     def _index(self, key: ExternalKey, *, is_registered: bool) -> None:
         node_key = key.node_key
@@ -192,6 +229,7 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
             return
         for service in self.services_of(key):
             if service.id in scopes or "" in scopes:  # a node check is in the manifest of every service
+                self._verify_checks(service)
                 self.on_change(service)
 
     # --- queries --------------------------------------------------------------------------------
@@ -208,7 +246,13 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
     def manifests(self, key: ExternalKey) -> tuple[Manifest, ...]:
         """Return the manifests that the carriers of a service publish; none if one of them runs an older release."""
         found = [self._manifests.get((key, owner)) for owner in self.holders(key)[-MANIFESTS_MAX:]]
+        if not found and key in self._awaited:
+            return (self._awaited[key],)
         return () if None in found else tuple(filter(None, found))
+
+    def awaits_checks(self, key: ExternalKey) -> bool:
+        """Return whether an entry is a service that has arrived without its checks."""
+        return key in self._awaited
 
     def registered_keys(self, node: ExternalKey) -> list[ExternalKey]:
         """Return the keys of everything that is registered for a node, including the node itself."""
@@ -221,6 +265,10 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
     def nodes(self) -> list[ExternalKey]:
         """Return the keys of all registered nodes."""
         return [key for named in self._named.values() for key in named]
+
+    def stranded_nodes(self) -> list[ExternalKey]:
+        """Return the scoped keys of the nodes that have a tombstone, but also registered services or checks."""
+        return [key for key in self._nodes if key.scope and (node := self.get(key)) is not None and not node.body]
 
     def nodes_named(self, name: str) -> dict[ExternalKey, ExternalNode]:
         """Return the registered nodes of a name in all datacenters, ordered by scope."""

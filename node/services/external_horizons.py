@@ -4,8 +4,9 @@ from typing import Final
 
 import trio
 
+from shoal.node.clock import unix_ms
 from shoal.node.records.store import PlainStore
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
+from shoal.protocol.catalog.external import AHEAD_MAX_MS, ExternalEntry, ExternalKey, home_of
 from shoal.protocol.catalog.horizon import HORIZON_PREFIX, KEY_SIZES, SHARDS, Horizon, locate, scope_of
 
 TOMBSTONES_MAX: Final = 6_144
@@ -44,8 +45,9 @@ class Horizons(PlainStore[Horizon]):
         return (len(record.survivors), record.encode()) > (len(other.survivors), other.encode())
 
     def admits(self, key: bytes, record: Horizon) -> bool:
-        """Reject a new shard beyond the limit."""
-        return len(self) < SHARDS_MAX or self.get(key) is not None
+        """Reject a shard that is dated far ahead, and a new one beyond the limit."""
+        has_room = len(self) < SHARDS_MAX or self.get(key) is not None
+        return has_room and record.until_ms < unix_ms() + AHEAD_MAX_MS
 
     def _handle_replaced(self, key: bytes, before: Horizon | None, after: Horizon | None) -> None:
         if after is not None:
@@ -65,8 +67,8 @@ class Horizons(PlainStore[Horizon]):
 
     def is_void(self, key: ExternalKey, entry: ExternalEntry) -> bool:
         """Return whether an entry is from before the horizon, and its key was not registered by then."""
-        if entry.written_at > self.until_ms(key.scope):
+        if entry.written_at > self.until_ms(home_of(key, entry)):
             return False
-        shard_key, digest = locate(key)
+        shard_key, digest = locate(key, entry)
         shard = self.get(shard_key)
         return shard is not None and entry.written_at <= shard.until_ms and digest not in shard.survivors

@@ -10,7 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from shoal.node.services.external_entries import ExternalEntries, publication_order
-from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
+from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, home_of
+from shoal.protocol.error import InvalidRequest
 
 MOVED_AFTER_MS: Final = 1
 
@@ -26,8 +27,8 @@ def plan_copies(entries: ExternalEntries, keys: Iterable[ExternalKey], scope: by
         held = entries.get(target)
         if source is None or (held is not None and _is_later(target, held, key, source)):
             continue
-        floor = max(entries.horizons.until_ms(scope), -1 if held is None else held.written_at)
         origin = b"" if scope else origin_of(entries, target) or key.scope
+        floor = max(entries.horizons.until_ms(scope or origin), -1 if held is None else held.written_at)
         edit[target] = ExternalEntry(max(source.written_at, floor + 1), source.body, origin)
     return edit
 
@@ -35,7 +36,7 @@ def plan_copies(entries: ExternalEntries, keys: Iterable[ExternalKey], scope: by
 def _is_later(key: ExternalKey, entry: ExternalEntry, source_key: ExternalKey, source: ExternalEntry) -> bool:
     if entry.body:
         return entry.written_at >= source.written_at
-    is_same_node = (key.scope or entry.origin) == (source_key.scope or source.origin)
+    is_same_node = home_of(key, entry) == home_of(source_key, source)
     return is_same_node and entry.written_at > source.written_at + MOVED_AFTER_MS
 
 
@@ -46,6 +47,15 @@ def plan_tombstones(entries: ExternalEntries, keys: Iterable[ExternalKey]) -> Ed
         if (entry := entries.get(key)) is not None:
             edit[key] = ExternalEntry(entry.written_at + MOVED_AFTER_MS, b"", entry.origin)
     return edit
+
+
+def fits_scope(key: ExternalKey, scope: bytes) -> bool:
+    """Return whether a key is short enough to be given a scope."""
+    try:
+        replace(key, scope=scope).encode()
+    except InvalidRequest:
+        return False
+    return True
 
 
 def origin_of(entries: ExternalEntries, key: ExternalKey) -> bytes:

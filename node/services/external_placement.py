@@ -24,7 +24,7 @@ import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.catalog import Catalog
-from shoal.node.services.external_moves import plan_copies, plan_tombstones
+from shoal.node.services.external_moves import origin_of, plan_copies, plan_tombstones
 from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.services.external_rename import RECONCILE_INTERVAL_S, ExternalRename
 from shoal.node.storage.external import ExternalStore
@@ -100,7 +100,7 @@ class ExternalPlacement:
 
     def keys_to_deregister(self, keys: list[ExternalKey]) -> list[ExternalKey]:
         """Add the plain keys to which a host that misses the deregistration of some scoped keys might move them."""
-        if self._is_multi_site:
+        if self._is_multi_site and not older_members(self._membership, SCOPES_EXTERNAL_NODES):
             return keys
         plain = [replace(key, scope=b"") for key in keys if key.scope]
         return keys + [key for key in plain if self._entries.node(key) is None]
@@ -148,7 +148,7 @@ class ExternalPlacement:
                     self._rename.remember_peers()
                 if self._is_multi_site and not self._catalog.multi_site and self._has_scoped_nodes():
                     self._catalog.multi_site.set()
-                if not self._registry.scoped_nodes():
+                if not (self._registry.scoped_nodes() or self._entries.stranded_nodes()):
                     await changed.wait()
                 else:
                     await self.consolidate()
@@ -172,6 +172,18 @@ class ExternalPlacement:
                 if len(nodes) == 1 and needs_plain_keys:
                     target = replace(source, scope=b"")
                 if target != source:
-                    keys = self._entries.registered_keys(source)
-                    edit = plan_copies(self._entries, keys, target.scope) | plan_tombstones(self._entries, keys)
-                    await self._registry.try_move(source.node, edit)
+                    await self._move(source, target)
+        for source in self._entries.stranded_nodes():
+            await yield_if_busy()
+            async with self.lock:
+                target = replace(source, scope=b"")
+                has_moved = self._entries.node(target) is not None and origin_of(self._entries, target) == source.scope
+                keys = self._entries.registered_keys(source)
+                if has_moved and not self._entries.body(source) and any(map(self._registry.carries, keys)):
+                    await self._move(source, target)  # they were written by a member that had not seen the move
+
+    async def _move(self, source: ExternalKey, target: ExternalKey) -> None:
+        keys = self._entries.registered_keys(source)
+        if not any(map(self._entries.awaits_checks, keys)):
+            edit = plan_copies(self._entries, keys, target.scope) | plan_tombstones(self._entries, keys)
+            await self._registry.try_move(source.node, edit)

@@ -63,14 +63,15 @@ class ExternalRegistry:
 
     def large_nodes(self) -> list[str]:
         """Return the external nodes of which this node carries an entry that older releases cannot read."""
-        carried = filter(self._carries, self._entries.keys())
+        carried = filter(self.carries, self._entries.keys())
         return sorted({key.node for key in carried if _describe_excess(key, self._entries.body(key))})
 
     def scoped_nodes(self) -> list[ExternalKey]:
         """Return the scoped keys under which this node carries an external node's own entry."""
-        return [key for key in self._entries.nodes() if key.scope and self._carries(key)]
+        return [key for key in self._entries.nodes() if key.scope and self.carries(key)]
 
-    def _carries(self, key: ExternalKey) -> bool:
+    def carries(self, key: ExternalKey) -> bool:
+        """Return whether this node publishes an entry."""
         return (self._entries, key) in self._outbox
 
     async def save(self, bodies: Mapping[ExternalKey, bytes]) -> None:
@@ -93,7 +94,7 @@ class ExternalRegistry:
 
     def _has_body(self, key: ExternalKey, body: bytes) -> bool:
         """Return whether a write would repeat a registration. A deregistration always needs a new tombstone."""
-        return bool(body) and self._entries.body(key) == body
+        return bool(body) and self._entries.body(key) == body and not self._entries.awaits_checks(key)
 
     async def try_save(self, name: str, bodies: Mapping[ExternalKey, bytes]) -> bool:
         """Save a change of a node that no client has asked for; log the error and return False if that fails."""
@@ -120,7 +121,7 @@ class ExternalRegistry:
         for key, body in bodies.items():
             plain = replace(key, scope=b"")
             times = [entry.written_at for entry in map(entries.get, (key, plain)) if entry is not None]
-            floors[plain] = max(floors.get(plain, -1), entries.horizons.until_ms(key.scope), *times)
+            floors[plain] = max((floors.get(plain, -1), *times))
             if key.scope:
                 scopes[key.node] = key.scope
             elif key.part is Part.NODE and body:
@@ -128,9 +129,10 @@ class ExternalRegistry:
                     scopes[key.node] = make_scope(ExternalNode.decode(body).datacenter)
         edit = {}
         for key, body in bodies.items():
-            earliest = floors[replace(key, scope=b"")] + 1 + (0 if body else MOVED_AFTER_MS)
             # Plain keys keep their origin through a rename, and when they are used again.
             origin = b"" if key.scope else origin_of(entries, key) or scopes.get(key.node, b"")
+            floor = max(floors[replace(key, scope=b"")], entries.horizons.until_ms(key.scope or origin))
+            earliest = floor + 1 + (0 if body else MOVED_AFTER_MS)
             edit[key] = ExternalEntry(max(unix_ms(), earliest), body, origin)
         return edit
 
@@ -168,12 +170,13 @@ class ExternalRegistry:
                 await yield_if_busy()  # each is signed
                 # An entry that has arrived from another member meanwhile may be written over this one.
                 is_saved = entries.get(key) is before[key]
+                entries.stop_awaiting_checks(key)
                 if entries.merge(key, entry, is_saved=is_saved):
                     self._publish(key)
                 elif is_saved:  # a move that was planned before a later entry arrived
                     entries.queue_row(key)
             nodes = dict.fromkeys(key.node_key for key in edit if key.part is Part.CHECK)
-            for key in (key for node in nodes for key in entries.services_of(node) if self._carries(key)):
+            for key in (key for node in nodes for key in entries.services_of(node) if self.carries(key)):
                 await yield_if_busy()
                 self._publish(key)  # its manifest may have changed
 

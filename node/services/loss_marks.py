@@ -42,8 +42,6 @@ from shoal.protocol.ulid import MemberId
 
 MARKS_MAX: Final = 2_048
 """Beyond this, the oldest is forgotten: a dismissal if there is one, because it is also a record."""
-ROUTINE_DISMISSALS_MAX: Final = 3_072
-"""With this many dismissals in the cluster, only an operator's are added. A crash loop must not push those out."""
 CHECK_EVERY_S: Final = 30.0
 DELAY_PER_NODE_S: Final = 0.1
 """The nodes that have a service wait up to this long for each of them, so that usually only one dismisses a loss."""
@@ -179,16 +177,13 @@ class LossMarks:
                 await trio.sleep(self._rng.uniform(0, min(DELAY_PER_NODE_S * node_count, CHECK_EVERY_S)))
             self._losses.changed = trio.Event()
             self._losses.update()
-            self._dismiss(self._superseded()[: self._capacity])
-            for loss in self._superseded_externally()[: self._capacity]:
+            dismissals = self._losses.dismissals
+            self._dismiss(self._superseded()[: dismissals.routine_capacity])
+            for loss in self._superseded_externally()[: dismissals.routine_capacity]:
                 self._losses.dismiss(loss.dismissal_key, loss.at_ms)  # as every member does, so carriers publish it
             self._expire()
             self._save()
             await trio.sleep(self._engine.context.settings.gossip_interval_s)  # a burst of changes shares one pass
-
-    @property
-    def _capacity(self) -> int:
-        return max(0, ROUTINE_DISMISSALS_MAX - len(self._losses.dismissals))
 
     def _superseded_externally(self) -> list[Loss]:
         """Return the losses that the instance of an external node stands in for."""

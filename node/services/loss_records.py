@@ -4,8 +4,9 @@ Neither has versions: a node keeps the first that it receives. A dismissal is da
 clock lets the loss expire first.
 """
 
+from bisect import bisect_left, insort
 from collections.abc import Callable
-from typing import Final
+from typing import Final, TypeVar
 
 from shoal.node.clock import unix_ms
 from shoal.node.records.store import PlainStore
@@ -16,6 +17,10 @@ from shoal.protocol.wire.field import U63_MAX, expect_int, pack, unpack
 LOSSES_MAX: Final = 2_048
 DISMISSALS_MAX: Final = 4_096
 """Beyond these, the oldest is forgotten. A reaping outranks other losses, so that a crash loop cannot push it out."""
+ROUTINE_DISMISSALS_MAX: Final = 3_072
+"""With this many dismissals, only an operator's are added. A crash loop must not push those out."""
+
+T = TypeVar("T", tuple[int, bytes], tuple[bool, int, bytes])
 
 
 class Dismissals(PlainStore[int]):
@@ -28,6 +33,8 @@ class Dismissals(PlainStore[int]):
         super().__init__()
         self._lifetime_ms = lifetime_s * 1_000
         self._on_replaced = on_replaced
+        self._ranks: list[tuple[int, bytes]] = []
+        """Sorted, so that the first is forgotten first."""
 
     def encode(self, record: int) -> bytes:
         """Return the value of a dismissal's fact."""
@@ -44,13 +51,22 @@ class Dismissals(PlainStore[int]):
 
     def admits(self, key: bytes, record: int) -> bool:
         """Reject a dismissal that has expired, or is older than all in a full table."""
-        has_room = len(self) < DISMISSALS_MAX or record > min(self._records.values())
+        has_room = len(self) < DISMISSALS_MAX or record > self._ranks[0][0]
         return has_room and record >= unix_ms() - self._lifetime_ms
 
     def _handle_replaced(self, key: bytes, before: int | None, after: int | None) -> None:
+        if before is not None:
+            _remove_sorted(self._ranks, (before, key))
+        if after is not None:
+            insort(self._ranks, (after, key))
         if len(self) > DISMISSALS_MAX:
-            self.discard(min(self._records, key=self._records.__getitem__))
+            self.discard(self._ranks[0][1])
         self._on_replaced(key)
+
+    @property
+    def routine_capacity(self) -> int:
+        """How many more dismissals may be added that no operator has asked for."""
+        return max(0, ROUTINE_DISMISSALS_MAX - len(self))
 
     def expire(self) -> None:
         """Forget the dismissals that are too old."""
@@ -70,6 +86,7 @@ class LossRecords(PlainStore[Loss]):
         self._lifetime_ms = lifetime_s * 1_000
         self._dismissals = dismissals
         self._on_replaced = on_replaced
+        self._ranks: list[tuple[bool, int, bytes]] = []
         self._dismissed_by: dict[bytes, set[bytes]] = {}
         """The keys of the losses, by the key of their dismissal."""
 
@@ -92,23 +109,26 @@ class LossRecords(PlainStore[Loss]):
         """Reject a loss that is dismissed, has expired, or ranks below all in a full table."""
         if self._dismissals.get(record.dismissal_key) is not None or self._has_expired(record):
             return False
-        return len(self) < LOSSES_MAX or _rank(record) > min(map(_rank, self._records.values()))
+        return len(self) < LOSSES_MAX or (record.is_reaped, record.at_ms) > self._ranks[0][:2]
 
     def _handle_replaced(self, key: bytes, before: Loss | None, after: Loss | None) -> None:
         if after is not None:
             self._dismissed_by.setdefault(after.dismissal_key, set()).add(key)
+            insort(self._ranks, (after.is_reaped, after.at_ms, key))
         elif before is not None:
+            _remove_sorted(self._ranks, (before.is_reaped, before.at_ms, key))
             keys = self._dismissed_by[before.dismissal_key]
             keys.remove(key)
             if not keys:
                 del self._dismissed_by[before.dismissal_key]
         if len(self) > LOSSES_MAX:
-            self.discard(min(self._records.values(), key=_rank).key)
+            self.discard(self._ranks[0][2])
         self._on_replaced()
 
     def current(self) -> list[Loss]:
         """Return the losses that have not expired."""
-        return [loss for loss in self._records.values() if not self._has_expired(loss)]
+        oldest_ms = unix_ms() - self._lifetime_ms
+        return [loss for loss in self._records.values() if loss.at_ms >= oldest_ms]
 
     def discard_dismissed(self, dismissal_key: bytes) -> None:
         """Forget the losses that a dismissal names."""
@@ -124,5 +144,5 @@ class LossRecords(PlainStore[Loss]):
         return loss.at_ms < unix_ms() - self._lifetime_ms
 
 
-def _rank(loss: Loss) -> tuple[bool, int]:
-    return loss.is_reaped, loss.at_ms
+def _remove_sorted(ranks: list[T], rank: T) -> None:
+    del ranks[bisect_left(ranks, rank)]

@@ -43,7 +43,8 @@ class Losses:
         self._listings = listings
         self._reapings: dict[MemberId, dict[bytes, Reaping]] = {}
         """The fact store bounds its size."""
-        self._left_on_error: dict[MemberId, None] = {}
+        self._left_on_error: dict[MemberId, int] = {}
+        """The incarnation for which each one's instances have been recorded, or -1."""
 
     def __bool__(self) -> bool:
         """Return whether there is any loss or dismissal."""
@@ -72,7 +73,7 @@ class Losses:
         for id in ids:
             member = self._membership.get(id)
             if member is not None and member.record.left_on_error:
-                self._left_on_error[id] = None
+                self._left_on_error.setdefault(id, -1)
                 self._record_abandoned(member)
                 self._report_change()
             elif id in self._left_on_error:
@@ -95,14 +96,16 @@ class Losses:
 
     def _record_abandoned(self, member: Member) -> None:
         """Record the instances of a member that left on an error, once it is certain which it had deregistered."""
-        if not coverage(self._membership.facts, member.record).is_behind:
+        is_new = self._left_on_error[member.id] != member.incarnation and member.record.left_on_error
+        if is_new and not coverage(self._membership.facts, member.record).is_behind:
+            self._left_on_error[member.id] = member.incarnation
             for loss in self._abandoned_by(member, None):
                 self.records.merge(loss.key, loss)
 
     def _dismiss_ended(self) -> None:
         for loss in self.records.current():
             member = self._membership.get(loss.owner)
-            if member is not None and _has_ended(loss, member):
+            if member is not None and _has_ended(loss, member) and self.dismissals.routine_capacity:
                 self.dismiss(loss.dismissal_key, loss.at_ms)
 
     def _handle_dismissal(self, key: bytes) -> None:
@@ -156,7 +159,7 @@ class Losses:
             service: Only the losses of this service, in lowercase. A crash loop can leave thousands of others.
         """
         if recorded := [loss for loss in self.records.current() if service in (None, loss.service)]:
-            yield [loss for loss in recorded if not self._was_retired(loss.owner)]
+            yield [loss for loss in recorded if not self._is_over(loss)]
         owners = self._left_on_error if service is None else self._listings.by_name.get(service, {})
         for id in list(filter(self._left_on_error.__contains__, owners)):
             member = self._membership.get(id)
@@ -164,10 +167,13 @@ class Losses:
                 losses = (loss for loss in self._abandoned_by(member, service) if self.records.get(loss.key) is None)
                 yield [loss for loss in losses if not self.is_dismissed(loss.dismissal_key)]
 
-    def _was_retired(self, id: MemberId) -> bool:
-        """Return whether a member is listed as left, with all that it ran. Older releases dismiss nothing for that."""
-        member = self._membership.get(id)
-        return member is not None and member.serf_status is Status.LEFT and not member.record.left_on_error
+    def _is_over(self, loss: Loss) -> bool:
+        """Return whether the member list shows the end of a loss, for which there may be no dismissal."""
+        member = self._membership.get(loss.owner)
+        if member is None:
+            return False
+        was_retired = member.serf_status is Status.LEFT and not member.record.left_on_error
+        return was_retired or _has_ended(loss, member)
 
     def _abandoned_by(self, member: Member, service: str | None) -> Iterator[Loss]:
         facts = self._listings.nodes.get(member.id)

@@ -1,9 +1,10 @@
 """Storage for the cluster's external nodes, services and checks.
 
-The rows are those of every release, which publishes all of them after a rollback.
+Entries are written to the table that every release reads. A stop may set some *aside*, as rows of `meta` under
+`external:<key>`, because older releases publish the whole table (`node.services.external_rollback`).
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from contextlib import suppress
 
 import msgspec
@@ -21,14 +22,22 @@ class ExternalStore:
     def __init__(self, state: State) -> None:
         self._state = state
         self._store = state.store
+        self._aside: set[bytes] = set()
+        """The keys that may have a row in `meta`."""
 
     def load(self) -> dict[ExternalKey, ExternalEntry]:
-        """Read all entries in key order, skipping invalid ones."""
-        found = {}
-        for key, value in self._store._read("SELECT key, value FROM external_entries ORDER BY key"):
+        """Read all entries, skipping invalid ones. Of the two rows that a rollback can leave, the newer wins."""
+        rows = self._store._read("SELECT key, value FROM external_entries ORDER BY key")
+        for name, value in self._store._read("SELECT key, CAST(value AS BLOB) FROM meta WHERE key GLOB 'external:*'"):
+            with suppress(ValueError):
+                rows.append((bytes.fromhex(name.removeprefix("external:")), value or b""))
+                self._aside.add(rows[-1][0])
+        found: dict[ExternalKey, ExternalEntry] = {}
+        for key, value in rows:
             with suppress(MalformedMessage, InvalidRequest):
                 if (read := ExternalKey.decode(key)) is not None:
-                    found[read] = ExternalEntry.decode(value)
+                    entry = ExternalEntry.decode(value)
+                    found[read] = max(found.get(read, entry), entry, key=lambda one: one.rank)
         return found
 
     def load_datacenter(self) -> str | None:
@@ -61,9 +70,29 @@ class ExternalStore:
 
     def put(self, key: bytes, value: bytes | None, *, is_urgent: bool) -> None:
         """Queue an encoded entry, or with None its deletion."""
-        self._store._queued[f"external_entries:{key.hex()}"] = _write_entry(key, value)
+        self._queue_rows(key, value, None)
         if is_urgent:
             self._state.write_soon()
+
+    def arrange(self, entries: Mapping[ExternalKey, ExternalEntry], readable: Container[ExternalKey]) -> None:
+        """Queue the moves that leave exactly the `readable` entries in the table."""
+        in_table = {key for (key,) in self._store._read("SELECT key FROM external_entries")}
+        for key, entry in entries.items():
+            raw = key.encode()
+            if key in readable:
+                if raw in self._aside:
+                    self._queue_rows(raw, entry.encode(), None)
+            elif raw in in_table or raw not in self._aside:
+                self._queue_rows(raw, None, entry.encode())
+
+    def _queue_rows(self, key: bytes, in_table: bytes | None, aside: bytes | None) -> None:
+        self._store._queued[f"external_entries:{key.hex()}"] = _write_entry(key, in_table)
+        if aside is not None or key in self._aside:
+            self._store.put_meta(f"external:{key.hex()}", aside)
+        if aside is None:
+            self._aside.discard(key)
+        else:
+            self._aside.add(key)
 
 
 def _write_entry(key: bytes, value: bytes | None) -> Statement:

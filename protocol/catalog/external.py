@@ -44,6 +44,8 @@ from shoal.protocol.wire.text import fold_name
 EXTERNAL_PREFIX = b"x"
 MULTI_SITE_KEY = b"\x00multi-site"
 """The key of the fact which says that a cluster with scoped keys has had several datacenters."""
+AHEAD_MAX_MS = 100 * 365 * 86_400 * 1_000
+"""Entries and horizons dated more than a century ahead are ignored, so that a later timestamp always exists."""
 WRITTEN_MAX = U63_MAX - 1
 """Leaves room for a later entry."""
 UUID_LENGTH = 36
@@ -178,6 +180,11 @@ class ExternalEntry:
             expect_blob(body, "entry", SERVICE_SIZE_MAX),
             origin if type(origin) is bytes and len(origin) == SCOPE_SIZE else b"",
         )
+
+
+def home_of(key: ExternalKey, entry: ExternalEntry) -> bytes:
+    """Return the scope of an entry, or the origin of a plain one; empty if that is unknown."""
+    return key.scope or entry.origin
 
 
 @dataclass(frozen=True, slots=True)

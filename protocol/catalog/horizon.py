@@ -4,8 +4,9 @@ Tombstones cannot be kept forever, but a host may return from any time in the pa
 instead of what was deleted before some time, it lists what still existed. Any other entry or tombstone that was written
 up to that time is *void*.
 
-Each scope has its own horizon, so one site's deregistrations say nothing about the entries of another. It is cut into
-shards by the digests of the keys, which keeps each within the size of a value. A shard stands on its own.
+Each scope has its own horizon, which also covers the plain entries of that origin. So one site's deregistrations say
+nothing about the entries of another. A horizon is cut into shards by the digests of the keys, which keeps each within
+the size of a value. A shard stands on its own.
 """
 
 from collections.abc import Iterable
@@ -14,7 +15,7 @@ from hashlib import blake2b
 from typing import Final, Self
 
 from shoal.protocol.catalog.bounds import SERVICE_SIZE_MAX
-from shoal.protocol.catalog.external import SCOPE_SIZE, WRITTEN_MAX, ExternalKey
+from shoal.protocol.catalog.external import SCOPE_SIZE, WRITTEN_MAX, ExternalEntry, ExternalKey, home_of
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.wire.field import FIELDS_MAX, expect_blob, expect_fields, expect_int, pack, unpack
 
@@ -64,10 +65,10 @@ def scope_of(shard_key: bytes) -> bytes:
     return shard_key[len(HORIZON_PREFIX) + 1 :]
 
 
-def locate(key: ExternalKey) -> tuple[bytes, bytes]:
+def locate(key: ExternalKey, entry: ExternalEntry) -> tuple[bytes, bytes]:
     """Return the key of an entry's shard, and the entry's digest in it."""
     digest = blake2b(key.encode(), digest_size=1 + DIGEST_SIZE, person=_PERSON).digest()
-    return _shard_key(digest[0] % SHARDS, key.scope), digest[1:]
+    return _shard_key(digest[0] % SHARDS, home_of(key, entry)), digest[1:]
 
 
 def make_shards(scope: bytes, until_ms: int, survivors: Iterable[tuple[bytes, bytes]]) -> dict[bytes, Horizon]:

@@ -86,17 +86,18 @@ def test_catalog_forgets_members_that_come_and_go() -> None:
 
 
 @pytest.mark.slow
-async def test_departed_owner_entries_are_removed_in_batches(
+async def test_copies_of_external_entries_are_removed_in_batches(
     engine: Engine, catalog: Catalog, autojump_clock: MockClock, nursery: trio.Nursery
 ) -> None:
-    """An entry that is registered again in the meantime stays."""
+    """A copy that is published again in the meantime stays, and so does every entry."""
     count = 3 * REMOVALS_PER_ITERATION
     for number in range(count):
         receive(engine, catalog, external_node(f"x{number}", 1 + number))
     assert len(external_names(catalog)) == count
     receive(engine, catalog, sign_watermark(PEER, count + 1))
-    assert len(external_names(catalog)) == 2 * REMOVALS_PER_ITERATION - REMOVALS_PER_FACT
+    assert len(catalog.external.keys_of(PEER.id)) == 2 * REMOVALS_PER_ITERATION - REMOVALS_PER_FACT
     receive(engine, catalog, external_node(f"x{count - 1}", count + 2))
     nursery.start_soon(catalog.run)
     await trio.sleep(1.0)
-    assert external_names(catalog) == [f"x{count - 1}"]
+    assert [key.node for key in catalog.external.keys_of(PEER.id)] == [f"x{count - 1}"]
+    assert len(external_names(catalog)) == count

@@ -7,8 +7,10 @@ from hypothesis import strategies as st
 
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.external_horizons import Horizons
+from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part, make_scope
 from shoal.protocol.catalog.horizon import locate, make_shards
+from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.ulid import MemberId
 
 KEY = ExternalKey("db1", Part.NODE)
@@ -52,11 +54,35 @@ def test_entry_stays_when_its_copies_go():
 
 def test_horizon_voids_only_the_earlier_entries_of_its_scope_that_it_does_not_list():
     horizons = Horizons()
-    for key, shard in make_shards(b"", 10, [locate(KEY)]).items():
+    east, west = make_scope("east"), make_scope("west")
+    for key, shard in make_shards(east, 10, [locate(KEY, ExternalEntry(1, b"x", east))]).items():
         horizons.put_fact(A, key, shard.encode())
     held = ExternalEntries(horizons)
-    deleted, elsewhere = ExternalKey("db2", Part.NODE), ExternalKey("db2", Part.NODE, scope=make_scope("west"))
-    assert not held.merge(deleted, ExternalEntry(10, b"x"))
-    assert held.merge(KEY, ExternalEntry(1, b"x"))
-    assert held.merge(elsewhere, ExternalEntry(1, b"x"))
-    assert held.merge(deleted, ExternalEntry(11, b"x"))
+    assert not held.merge(ExternalKey("db2", Part.NODE), ExternalEntry(10, b"x", east))
+    assert not held.merge(ExternalKey("db2", Part.NODE, scope=east), ExternalEntry(10, b"x"))
+    assert held.merge(KEY, ExternalEntry(1, b"x", east))
+    assert held.merge(ExternalKey("db2", Part.NODE, scope=west), ExternalEntry(1, b"x"))
+    assert held.merge(ExternalKey("db3", Part.NODE), ExternalEntry(1, b"x", west))
+    assert held.merge(ExternalKey("db2", Part.NODE), ExternalEntry(11, b"x", east))
+
+
+def test_horizon_from_the_far_future_is_ignored():
+    horizons = Horizons()
+    for key, shard in make_shards(b"", 2**60, []).items():
+        horizons.put_fact(A, key, shard.encode())
+    assert horizons.until_ms(b"") == -1
+
+
+def test_service_without_its_checks_is_neither_vouched_for_nor_stored():
+    service, check = ExternalKey("db1", Part.SERVICE, "db"), ExternalKey("db1", Part.CHECK, "up")
+    failing = ExternalEntry(1, Check("up", "up", CheckStatus.CRITICAL, service_id="db").encode())
+    writer, held, saved = ExternalEntries(Horizons()), ExternalEntries(Horizons()), []
+    held.save = lambda key, *_, **__: saved.append(key)
+    writer.merge(check, failing)
+    writer.merge(service, ExternalEntry(1, b"x"))
+    manifest = Manifest.decode(writer.metadata(service))
+    held.put(A, service, ExternalEntry(1, b"x"), manifest)
+    held.put(A, service, None)
+    assert (held.manifests(service), held.metadata(service), saved) == ((manifest,), manifest.encode(), [])
+    held.put(B, check, failing)
+    assert saved == [check.encode(), service.encode()]

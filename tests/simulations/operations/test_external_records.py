@@ -1,9 +1,12 @@
 """What external entries cost, who carries them, and how their limits and old deregistrations behave."""
 
+import sqlite3
+from contextlib import closing
+
 import pytest
 import trio
 
-from shoal.node.services import external_compaction, external_horizons, external_registry
+from shoal.node.services import external_compaction, external_horizons, external_registry, external_rollback
 from shoal.node.storage.database import Database
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX
 from shoal.protocol.swim.facts import publisher
@@ -249,7 +252,8 @@ async def test_entries_of_a_revoked_member_stay_until_they_are_deregistered(clus
     n1, n2, n3 = cluster.machines
     await register(n3)
     await trio.sleep(2)
-    assert (await n1.http("/v1/cluster/revocations", "POST", {"peer": "n3"})).status == 200
+    body = {"id": n1.node.facade.members.named("n3").id, "revoked": True}
+    assert (await n1.http("/v1/cluster/revocations", "POST", body)).status == 200
     await trio.sleep(30)
     await expect([n1, n2], FOUND)
     await deregister(n1)
@@ -324,3 +328,82 @@ async def test_write_from_a_slow_clock_is_not_void(cluster):
     await register(cluster["n2"])
     await trio.sleep(2)
     await expect(cluster.machines, FOUND)
+
+
+@pytest.mark.usefixtures("few_tombstones")
+@simulated(nodes=1)
+async def test_cluster_that_joins_keeps_its_entries_whatever_the_other_has_deregistered(cluster):
+    west = await cluster.add(join=[], datacenter="west")
+    await register(west)
+    await churn(cluster["n1"], 30)
+    await trio.sleep(40)
+    await west.node.join([f"{cluster['n1'].address}:7946"])
+    await trio.sleep(30)
+    await expect(cluster.machines, FOUND, "db.service.west.consul")
+
+
+@simulated(nodes=1)
+async def test_tombstones_give_way_to_entries_in_a_full_quota(cluster, monkeypatch):
+    monkeypatch.setattr(publisher, "OWN_FACTS_MAX", 60)
+    names = await register_many(cluster["n1"], 20)
+    await churn(cluster["n1"], 40)
+    await trio.sleep(5)
+    newcomer = await cluster.add()
+    await cluster.converge()
+    assert await external_names(newcomer) == names
+
+
+# --- moves and rollbacks ------------------------------------------------------------------------
+
+
+@simulated(nodes=1)
+async def test_key_that_is_too_long_for_a_scope_does_not_stop_a_join(cluster):
+    west = await cluster.add(join=[], datacenter="west")
+    await register(cluster["n1"], Check={"CheckID": "é" * 252, "Status": "passing"})
+    await register(west, address="10.2.0.9")
+    await west.node.join([f"{cluster['n1'].address}:7946"])
+    await trio.sleep(30)
+    await expect(cluster.machines, FOUND, "db.service.dc1.consul")
+
+
+@simulated(nodes=5)
+async def test_write_follows_a_node_that_the_other_side_of_a_split_has_moved(cluster):
+    writer, mover, *others = cluster.machines
+    await shut_down(*others)
+    await cluster.until(lambda: writer.node.is_partial and mover.node.is_partial)
+    await register(writer, address="10.1.0.1")
+    await trio.sleep(3)
+    await writer.stop()
+    await trio.sleep(200)
+    cut(cluster, [writer], [mover])
+    await writer.start()
+    await register(writer, service="cache", address="10.1.0.1")
+    await register(writer, Service={"Service": "db", "Address": FOUND[1][0]}, address="10.1.0.1")
+    cluster.links.heal()
+    await trio.sleep(120)
+    await expect([writer, mover], FOUND)
+    await expect([writer, mover], ("NOERROR", ["10.1.0.1"]), "cache.service.consul")
+
+
+@simulated(nodes=3)
+async def test_stop_leaves_an_older_release_its_share_and_keeps_the_rest(cluster, monkeypatch):
+    monkeypatch.setattr(external_rollback, "ENTRIES_MAX", 10)
+    names = await register_many(cluster["n1"], 30)
+    await trio.sleep(10)
+    for host in cluster.machines:
+        await host.stop()
+    tables = []
+    for host in cluster.machines:
+        with closing(sqlite3.connect(host.data_dir / "state.db")) as connection:
+            tables.append({key for (key,) in connection.execute("SELECT key FROM external_entries")})
+    assert len(set.union(*tables)) == 60
+    assert sum(map(len, tables)) <= 60 + 2 * 10
+
+    host = cluster["n2"]
+    for name in ("db1", "db2", "db3"):
+        await host.start()
+        await host.node.completeness.wait_readable()
+        assert await external_names(host) == names
+        await deregister(host, name)
+        names.remove(name)
+        await host.crash()

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from shoal.node.runtime.scheduler import run_job
+from shoal.node.services import loss_records
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow
@@ -322,4 +323,22 @@ async def test_loss_of_a_datacenter_without_agents_can_be_retired_from_another(c
     await _crash_program(victim)
     await _expect(cluster, "db")
     assert await cluster["n1"].node.deregister("db")
+    await _expect(cluster)
+
+
+@simulated(nodes=3)
+async def test_crash_loop_does_not_push_out_an_operators_dismissal(cluster, monkeypatch):
+    monkeypatch.setattr(loss_records, "DISMISSALS_MAX", 16)
+    monkeypatch.setattr(loss_records, "ROUTINE_DISMISSALS_MAX", 12)
+    n1, n2, n3 = cluster.machines
+    await _crash_program(n3)
+    assert await n1.node.deregister("db")
+    for _ in range(8):
+        for number in range(4):
+            await n2.node.register(f"app{number}")
+        await trio.sleep(1)
+        await n2.node.leave(on_error=True)
+        await cluster.until(lambda: not n2.is_running)
+        await n2.start(join=[n1])
+        await trio.sleep(SPREAD_S)
     await _expect(cluster)
