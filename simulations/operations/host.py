@@ -32,6 +32,8 @@ class VirtualHost(Host):
         self.boot_id = f"{interface.name}@{booted_at}"
         self.clock_offset_s = 0.0
         """How far the wall clock is ahead."""
+        self.skipped_s = 0.0
+        """How much longer the machine has been up than the virtual clock says."""
         self._network = network
         self._interface = interface
         self._rng = rng
@@ -45,7 +47,7 @@ class VirtualHost(Host):
         return EPOCH + self._now() + self.clock_offset_s
 
     def uptime_s(self) -> float:
-        return self._now() - self._booted_at
+        return self._now() - self._booted_at + self.skipped_s
 
     def random_bytes(self, size: int) -> bytes:
         return self._rng.randbytes(size)

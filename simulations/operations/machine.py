@@ -20,6 +20,7 @@ from shoal.node.config.config import Config, Definitions
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import running_on
+from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.secret_file import read_admin_token
 from shoal.protocol.security.verifier import is_signed
 from shoal.simulations.operations.front_ends import DnsReply, FrontEnds, HttpReply, decode_reply
@@ -106,6 +107,7 @@ class Machine:
         self._rng = rng
         self.interface = Interface(name, self.addresses)
         self._booted_at = 0.0
+        self._skipped_s = 0.0
         self._process: _Process | None = None
         network.interfaces.append(self.interface)
 
@@ -158,6 +160,7 @@ class Machine:
             raise RuntimeError(f"{self.name} is already running")
         if not self.interface.is_up:
             self.interface.is_up, self._booted_at = True, trio.current_time()
+            self._skipped_s = 0.0
         await trio.sleep(START_S * self._rng.uniform(0.9, 1.1))
         settings = {"join": [seed.address for seed in join], "data_dir": self.data_dir, **self.settings}
         self.exit_error = None
@@ -168,6 +171,7 @@ class Machine:
         rng, exited = Random(self._rng.getrandbits(64)), trio.Event()
         host = VirtualHost(self._network, self.interface, rng, self._booted_at, self.data_dir)
         host.clock_offset_s = self.clock_offset_s
+        host.skipped_s = self._skipped_s
         host.broken_services = self.broken_services
         services = [] if self.data_dir.exists() else self.services
         try:
@@ -221,7 +225,7 @@ class Machine:
         """Kill the process, as `kill -9` does. Its port then refuses connections."""
         process = self._running
         # The tasks write as they unwind, so the next process gets a copy of the directory as it is now.
-        self.data_dir = shutil.copytree(self.data_dir, next(self._directories))
+        self.data_dir = self.snapshot()
         process.host.disconnect()
         process.scope.cancel()
         self.resume()
@@ -259,6 +263,32 @@ class Machine:
     def wipe(self) -> None:
         """Replace the disk of a stopped machine, so that it starts with a new identity."""
         self.data_dir = next(self._directories)
+
+    def snapshot(self) -> Path:
+        """Copy the data directory as it is now, as a snapshot of the disk does. The node may be running."""
+        return shutil.copytree(self.data_dir, next(self._directories))
+
+    def back_up(self) -> Path:
+        """Run `shoal backup`, and return the file. The node may be running."""
+        file = next(self._directories)
+        write_backup(self.data_dir, file)
+        return file
+
+    def restore(self, image: Path) -> None:
+        """Replace the disk of a stopped machine with the result of `snapshot` or `back_up`."""
+        self.wipe()
+        if image.is_dir():
+            shutil.copytree(image, self.data_dir)
+        else:
+            restore_backup(image, self.data_dir)
+
+    def skip_time(self, seconds: float) -> None:
+        """Advance the wall clock and the uptime at once. Timers do not notice, as when a machine is suspended."""
+        self.clock_offset_s += seconds
+        self._skipped_s += seconds
+        if self._process is not None:
+            self.host.clock_offset_s += seconds
+            self.host.skipped_s += seconds
 
     def renumber(self, address: str = "") -> None:
         """Move to another address, by default an unused one. The node may be running."""
