@@ -1,6 +1,7 @@
 """The `operations` command: run whole nodes through histories."""
 
 from collections import Counter, defaultdict
+from collections.abc import Callable
 from hashlib import blake2b
 
 import click
@@ -18,6 +19,7 @@ from shoal.simulations.machine import core_count
 from shoal.simulations.operations.history import History, Operation
 from shoal.simulations.operations.named import NAMED
 from shoal.simulations.operations.trial import HistoryTrial
+from shoal.simulations.operations.turnover_episodes import turnover_history
 from shoal.simulations.pool import progress
 from shoal.simulations.replay import local_command
 from shoal.simulations.result import Violation
@@ -31,6 +33,7 @@ SEEDS_SHOWN_MAX = 20
 @click.command("operations", epilog="\b\nNamed histories:\n  " + "\n  ".join(NAMED))
 @click.option("--seeds", "seeds_text", metavar="A..B[,C..D]", default="1", help="Seed range, inclusive (default: 1).")
 @click.option("--history", "text", metavar="NAME|STEPS", help="Run this history instead of each seed's random one.")
+@click.option("--turnover", is_flag=True, help="Give every seed a history in which all hosts are replaced.")
 @click.option(
     "--jobs",
     type=click.IntRange(0, JOBS_MAX),
@@ -46,7 +49,13 @@ SEEDS_SHOWN_MAX = 20
 @click.option("--trace", is_flag=True, help="Print the steps, and every change in what a node tells its users.")
 @click.pass_context
 def command(
-    ctx: click.Context, seeds_text: str, text: str | None, jobs: int | None, attempts: int | None, trace: bool
+    ctx: click.Context,
+    seeds_text: str,
+    text: str | None,
+    turnover: bool,
+    jobs: int | None,
+    attempts: int | None,
+    trace: bool,
 ) -> None:
     """Run whole nodes through restarts, losses and network faults, and check what their users see.
 
@@ -55,11 +64,18 @@ def command(
     \b
     Examples:
       python -m shoal.simulations operations --seeds 1..100
+      python -m shoal.simulations operations --seeds 1..20 --turnover
       python -m shoal.simulations operations --history only-peer-failed --trace
       python -m shoal.simulations operations --history 'lan 3; split n1; wait 30; heal'
       python -m shoal.simulations operations --history 'lan 9; slow 400 r1; wait 10; deploy 3 r5'
     """
     seeds, history = parse_seeds(seeds_text), None if text is None else _read_history(text)
+    if turnover and history is not None:
+        raise InvalidRequest("--turnover and --history exclude each other: use one of them")
+
+    def trial_of(seed: int) -> HistoryTrial:
+        return HistoryTrial.of(seed, turnover_history(seed) if turnover else history, keep_timeline=trace)
+
     if jobs is None:
         jobs = core_count() if len(seeds) > 1 else 0
     if attempts is None:
@@ -68,7 +84,7 @@ def command(
     counts: Counter[str] = Counter()
     digest, virtual_s = blake2b(digest_size=16), 0.0
     with open_pool(jobs) as pool, progress(MofNCompleteColumn()) as bar:
-        results = stream_results(pool, (HistoryTrial.of(seed, history, keep_timeline=trace) for seed in seeds))
+        results = stream_results(pool, map(trial_of, seeds))
         for result in bar.track(results, len(seeds), description="histories"):
             digest.update(result.digest.encode())
             counts.update(result.counts)
@@ -86,7 +102,7 @@ def command(
         return
     click.secho(f"{len(set().union(*broken.values())):,} violated:", fg="red")
     for by_seed in broken.values():
-        _print_rule(by_seed, history, attempts)
+        _print_rule(by_seed, trial_of, attempts)
     ctx.exit(EXIT_VIOLATED)
 
 
@@ -96,10 +112,10 @@ def _read_history(text: str) -> History:
     return NAMED.get(text) or History.parse(text)
 
 
-def _print_rule(by_seed: dict[int, Violation], history: History | None, attempts: int) -> None:
+def _print_rule(by_seed: dict[int, Violation], trial_of: Callable[[int], HistoryTrial], attempts: int) -> None:
     """Shrink and print the earliest violation of one rule."""
     seed = min(by_seed, key=lambda one: by_seed[one].at)
-    trial, violation = HistoryTrial.of(seed, history).shrink(by_seed[seed], attempts)
+    trial, violation = trial_of(seed).shrink(by_seed[seed], attempts)
     shown = ",".join(map(str, list(by_seed)[:SEEDS_SHOWN_MAX]))
     print_text(f"  {violation_line(violation)}")
     click.echo(f"    {local_command(trial.command)}")

@@ -16,7 +16,7 @@ The machines are n1, n2, ... at 10.0.0.1, 10.0.0.2, ... Each one registers the s
     cluster        add, create, until, converge, machines, cluster["n1"]
     cluster.links  unplug, cut, split, block, slow, limit_mtu and heal, which take the names of machines; and loss
     a machine      start, stop, restart, leave, crash, lose, reboot, pause, resume, wipe, renumber, add_sidecar,
-                   addresses, settings
+                   snapshot, back_up, restore, skip_time, addresses, settings
     its users      dig, http, consul, members, statuses, status, is_ready, ring, journal, force_leave
     machine.node   the `shoal.open_node` node, for everything else
 
@@ -32,6 +32,8 @@ Random histories build on that: `history`, `generate`, `episodes` and `named` (w
 `relay_episodes`, `ranks` and `chatter` delay catalog changes, and `conditions`, `allowance` and `lateness` time them.
 `datacenter_reads` and `datacenters` add the lookups and the promises of a cluster with several datacenters,
 and `site_episodes` has the histories for three of them.
+`turnover_episodes` and `turnover_steps` replace hosts and write `entries`, which `entry_reads` looks up. `copies` knows
+who has each write, and `durability` has the promises.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

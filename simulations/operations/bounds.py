@@ -91,6 +91,10 @@ SEED_RETRY_S = 60
 """For a node to try a seed again."""
 DURABLE_S = 5
 """A crash may lose what the node learned within this time."""
+WRITE_S = 1
+"""For a write to an external entry to reach the connected members, unless the usual limit for a change is longer."""
+STORED_S = 1.5
+"""For a node to have such a write on its disk once it has received it. The promise is about a second."""
 STATUS_CACHE_S = 5
 """The other members' reports in a status may be this old."""
 

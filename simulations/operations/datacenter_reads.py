@@ -38,7 +38,7 @@ async def look_up_by_datacenter(
     for datacenter in datacenters:
         named[datacenter] = {
             "DNS": await ask_dns(reader, f"{service}.service.{datacenter}.consul"),
-            "Consul": addresses_of(await _list_passing(reader, service, datacenter)),
+            "Consul": addresses_of(await list_passing(reader, service, datacenter)),
         }
     executed, source = await execute_query(reader, service)
     return DatacenterLookups(
@@ -66,10 +66,11 @@ def merge_datacenters(found: DatacenterLookups) -> dict[str, Lookup]:
 
 async def list_deployed_anywhere(reader: Reader, datacenters: Sequence[str]) -> frozenset[Instance] | None:
     """Ask Consul's dialect for the passing instances of `DEPLOYED_SERVICE` in all datacenters."""
-    return _merge([instances_of(await _list_passing(reader, DEPLOYED_SERVICE, one)) for one in datacenters])
+    return _merge([instances_of(await list_passing(reader, DEPLOYED_SERVICE, one)) for one in datacenters])
 
 
-async def _list_passing(reader: Reader, service: str, datacenter: str) -> Any:
+async def list_passing(reader: Reader, service: str, datacenter: str) -> Any:
+    """Return Consul's health entries for the passing instances in one datacenter, or None for an error."""
     reply = await reader.consul(f"/v1/health/service/{service}?passing&dc={datacenter}")
     if UNKNOWN_DATACENTER not in reply.body:
         return body_of(reply)

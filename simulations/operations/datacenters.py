@@ -136,7 +136,7 @@ class Datacenters:
         return reasons
 
     def _own_datacenter_is_trusted(self, node: Observer, view: View) -> Breaches:
-        if not self._misses_only_remote_members(node, view):
+        if not self.misses_only_remote_members(node, view):
             return
         self._counts["views that miss only the other datacenter"] += 1
         for service, found in view.by_datacenter.items():
@@ -145,7 +145,8 @@ class Datacenters:
                 state = f"{service} has an error in {node.member.datacenter}"
                 yield "datacenter/doubted", f"{state}, although the node misses only {missing}"
 
-    def _misses_only_remote_members(self, node: Observer, view: View) -> bool:
+    def misses_only_remote_members(self, node: Observer, view: View) -> bool:
+        """Return whether a node with a partial view has no reason to doubt its own datacenter."""
         remote = {member.id for member in node.others if member.datacenter != node.member.datacenter}
         # A node that is still starting or joining, or whose catalog is full, cannot tell what it lacks.
         # It serves its own services early, but a member that it has yet to hear from may hold its external nodes.

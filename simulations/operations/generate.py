@@ -14,19 +14,25 @@ from shoal.simulations.operations.history import (
     NODES_MAX,
     RELAY_OPERATIONS,
     SITE_OPERATIONS,
+    TURNOVER_OPERATIONS,
+    WRITES,
     History,
     Operation,
     Step,
 )
 from shoal.simulations.operations.relay_episodes import relay_history
 from shoal.simulations.operations.site_episodes import site_history
+from shoal.simulations.operations.turnover_episodes import turnover_history
 from shoal.simulations.shrink import SHORTEST_S, without_parts
 
 RELAYS_EVERY = 5
 """Every fifth seed is about the delay of changes."""
 SITES_AT = 3
 SITES_EVERY = 10
-"""Seeds 3, 13, 23 and so on are about three datacenters. The others are about membership and repair."""
+"""Seeds 3, 13, 23 and so on are about three datacenters."""
+TURNOVER_AT = 2
+TURNOVER_EVERY = 5
+"""Seeds 2, 7, 12 and so on replace every host. The others are about membership and repair."""
 RANDOM_WALK_EVERY = 4
 """Of those, every fourth seed takes independent random steps. The rest consist of episodes."""
 TWO_DATACENTERS_EVERY = 7
@@ -64,12 +70,15 @@ LONG_UPTIME_NODES_MAX = 4
 
 _ENDINGS = (Operation.STOP, Operation.CRASH, Operation.LEAVE, Operation.SCALE_DOWN, Operation.LOSE)
 _NETWORK_FAULTS = (Operation.CUT, Operation.SPLIT, Operation.BLOCK_TCP, Operation.BLOCK_UDP)
+_SCRIPTED = (Operation.WAIT, *EPISODE_OPERATIONS, *RELAY_OPERATIONS, *SITE_OPERATIONS, *TURNOVER_OPERATIONS)
 
 
 def generate(seed: int) -> History:
     """Return a seed's history."""
     if seed % SITES_EVERY == SITES_AT:
         return site_history(seed // SITES_EVERY, Random(f"site history {seed}"))
+    if seed % TURNOVER_EVERY == TURNOVER_AT:
+        return turnover_history(seed)
     if seed % RELAYS_EVERY:
         return generate_small(seed)
     return relay_history(seed // RELAYS_EVERY, Random(f"relay history {seed}"))
@@ -176,8 +185,7 @@ class _Sketch:
             return self._count < GENERATED_NODES_MAX
         if operation is Operation.FORCE_LEAVE:
             return len(self._running) < self._count or bool(self._faulty)
-        is_scripted = operation in (Operation.WAIT, *EPISODE_OPERATIONS, *RELAY_OPERATIONS, *SITE_OPERATIONS)
-        return not is_scripted and bool(self._targets(operation))
+        return operation not in _SCRIPTED and bool(self._targets(operation))
 
     def _apply(self, operation: Operation, names: set[str]) -> None:
         if operation is Operation.ADD:
@@ -254,7 +262,8 @@ def smaller_steps(history: History) -> Iterator[History]:
         smaller = [replace(step, names=names) for names in without_parts(step.names) if len(names) >= least]
         if step.seconds >= 2 * SHORTEST_S:
             smaller.append(replace(step, seconds=round(step.seconds / 2, 1)))
-        if step.amount > 1 and step.operation is not Operation.MTU:  # a lower MTU is a worse fault
+        # A lower MTU is a worse fault, and the amount of a write only names its entry.
+        if step.amount > 1 and step.operation not in (Operation.MTU, *WRITES):
             smaller.append(replace(step, amount=step.amount // 2))
         for one in smaller:
             yield replace(history, steps=(*history.steps[:index], one, *history.steps[index + 1 :]))

@@ -26,6 +26,7 @@ from typing import Any, Self
 
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.bounds import PROFILES, REAP, Timeouts
+from shoal.simulations.operations.entries import Entry
 from shoal.simulations.operations.machine import DATACENTERS
 
 NODES_MAX = 18
@@ -97,12 +98,30 @@ class Operation(StrEnum):
     DROP = "drop"
     ROTATE_KEY = "rotate-key"
     TRY_OLD_KEY = "try-old-key"
+    PUT_ENTRY = "put-entry"
+    DELETE_ENTRY = "delete-entry"
+    RECREATE = "recreate"
+    REPLACE = "replace"
+    PRUNE = "prune"
+    SNAPSHOT = "snapshot"
+    BACKUP = "backup"
+    RESTORE = "restore"
+    SKIP_DAYS = "skip-days"
     WAIT = "wait"
 
 
-NAMELESS = (Operation.ADD, Operation.COLD_START, Operation.DROP, Operation.TRY_OLD_KEY, Operation.WAIT)
+NAMELESS = (
+    Operation.ADD,
+    Operation.COLD_START,
+    Operation.DROP,
+    Operation.TRY_OLD_KEY,
+    Operation.SKIP_DAYS,
+    Operation.WAIT,
+)
 CUTS = (Operation.CUT, Operation.CUT_DC, Operation.SLOW_DC)
 """These need both ends of a link."""
+WRITES = (Operation.PUT_ENTRY, Operation.DELETE_ENTRY)
+"""These go through the first machine, to an external entry in the datacenter of the last."""
 AMOUNTS_MAX = {
     Operation.DEPLOY: 200,  # instances on each machine
     Operation.DEPLOY_LARGE: 200,
@@ -113,6 +132,9 @@ AMOUNTS_MAX = {
     Operation.SLOW: 400,  # milliseconds each way; a round trip must fit in a probe interval
     Operation.SLOW_DC: 400,
     Operation.MTU: 1_399,  # bytes of UDP payload; a node sends at most 1,400
+    Operation.PUT_ENTRY: 9,  # the number of the entry; every sample reads each one
+    Operation.DELETE_ENTRY: 9,
+    Operation.SKIP_DAYS: 365,
 }
 EPISODE_OPERATIONS = (
     Operation.DEPLOY,
@@ -129,6 +151,17 @@ RELAY_OPERATIONS = (Operation.CUT_DC, Operation.SLOW, Operation.MTU, Operation.R
 """The same for the episodes of `relay_episodes`."""
 SITE_OPERATIONS = (Operation.SLOW_DC, Operation.EXTERNAL)
 """The same for those of `site_episodes`."""
+TURNOVER_OPERATIONS = (
+    *WRITES,
+    Operation.RECREATE,
+    Operation.REPLACE,
+    Operation.PRUNE,
+    Operation.SNAPSHOT,
+    Operation.BACKUP,
+    Operation.RESTORE,
+    Operation.SKIP_DAYS,
+)
+"""The same for those of `turnover_episodes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +232,17 @@ class History:
     def has_external_nodes(self) -> bool:
         """Whether any step registers one."""
         return any(step.operation is Operation.EXTERNAL for step in self.steps)
+
+    @property
+    def entries(self) -> list[Entry]:
+        """The external entries that its steps may write. The datacenter of a ring position is not known yet."""
+        found = set()
+        for step in self.steps:
+            if step.operation in WRITES:
+                name = step.names[-1]
+                datacenters = self.datacenters if name in _RANKS else [self.datacenter_of(name)]
+                found |= {Entry(step.amount, datacenter) for datacenter in datacenters}
+        return sorted(found)
 
     @property
     def _placement(self) -> dict[str, tuple[str, ...]]:

@@ -5,6 +5,7 @@ from math import inf
 
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.conditions import ConditionsLog
+from shoal.simulations.operations.copies import Copies
 from shoal.simulations.operations.losses import Losses
 from shoal.simulations.operations.observer import Observer, Run
 from shoal.simulations.operations.truth import Member, State, Truth
@@ -19,6 +20,7 @@ class Ledger:
         self.nodes: dict[Member, Observer] = {}
         self.losses: dict[Member, Losses] = {}
         self.conditions = ConditionsLog(truth, self.nodes)
+        self.copies = Copies(truth, self.conditions)
         self._before_step: dict[Member, tuple[Run, set[Member], set[Member]]] = {}
         """Each node's process, the members that it listed as live, and those of them that it had no doubt about."""
 
@@ -36,17 +38,24 @@ class Ledger:
         for node in nodes:
             node.allow_verdicts(self.peers_of(node))
         self.conditions.record()
+        self.copies.advance()
 
     def record(self, views: Mapping[Member, View]) -> None:
         """Record the views of all running nodes."""
         for member, view in views.items():
             member.id = view.id
         for member, view in views.items():
-            self.nodes[member].record(view, self.peers_of(self.nodes[member]))
+            node = self.nodes[member]
+            is_newcomer = node.run.is_new and not node.run.was_live and node.run.complete_at < 0
+            node.record(view, self.peers_of(node))
+            if is_newcomer and node.run.was_live:
+                self.copies.inherit(node)
         for member in views:
             peers = self.peers_of(self.nodes[member])
             self.losses[member].record([self.losses[peer.member] for peer in peers])
         self.conditions.record()
+        for member in views:
+            self.copies.deliver(self.nodes[member])
 
     # --- steps ----------------------------------------------------------------------------------
 
@@ -81,9 +90,18 @@ class Ledger:
     def add(self, member: Member) -> None:
         """Record a new identity, which replaces any other on its machine."""
         if replaced := self.truth.current.get(member.name):
-            self._allow_left(replaced)
+            self._displace(replaced)
         self.truth.members.append(member)
         self.nodes[member] = Observer(member, self.truth)
+
+    def on_restore(self, member: Member, stored: Observer) -> None:
+        """Record that a member is back on its machine with an old disk. It replaces any later identity there."""
+        if (current := self.truth.current[member.name]) is not member:
+            self._displace(current)
+            self.truth.members.remove(member)
+            self.truth.members.append(member)
+        self.nodes[member].adopt(stored)
+        self._before_step.pop(member, None)
 
     def on_start(self, member: Member, seeds: frozenset[str]) -> None:
         """Record a new process."""
@@ -153,6 +171,10 @@ class Ledger:
 
         listeners = [node for node in self.peers_of(speaker) if self.truth.has_udp(member, node.member)]
         return [node for node in listeners if is_in_touch(node, speaker) and is_in_touch(speaker, node)]
+
+    def _displace(self, member: Member) -> None:
+        self._allow_left(member)
+        member.state = State.OFF  # its port belongs to its successor
 
     def _allow_left(self, member: Member) -> None:
         for node in self.nodes.values():

@@ -336,6 +336,24 @@ class Observer:
         self.member.contacts = {member: contact for member, contact in contacts.items() if contact[1] <= durable_at}
         self.has_had_peer &= bool(self.member.contacts)
 
+    def as_stored(self, member: Member) -> "Observer":
+        """Return what a copy of its disk would know. `member` is a copy of its member, and loses recent contacts."""
+        stored = Observer(member, self._truth)
+        stored.adopt(self)
+        stored.on_crash()
+        return stored
+
+    def adopt(self, stored: "Observer") -> None:
+        """Go back to what an earlier copy of its disk knew. Any verdict that it could have had stays allowed."""
+        self.view = None
+        self.known = dict(stored.known)
+        self.may_fail |= stored.may_fail
+        self.may_see_left |= stored.may_see_left
+        self.left_behind = set(stored.left_behind)
+        self.reaped_at = dict(stored.reaped_at)
+        self.has_had_peer = stored.has_had_peer
+        self.was_in_cluster = stored.was_in_cluster
+
     def on_leave(self) -> None:
         """Forget the cluster."""
         self.left_behind |= self.run.live_since.keys()

@@ -20,6 +20,7 @@ A violation is named after its promise, and the way in which that was broken:
     rejected     A new node that its seeds reject starts no cluster, but serves its own services.
     rejoin       A node that left and is started again doubts until it has rejoined, or for 45 probe intervals.
     returning    A returning member's instances count only once they are current.
+    external     An external entry outlives its hosts, and what was removed stays removed. See `durability`.
     true-status  Status is healthy only when the cluster is, and always when it is.
 """
 
@@ -33,12 +34,14 @@ from shoal.simulations.operations import bounds
 from shoal.simulations.operations.allowance import Allowances
 from shoal.simulations.operations.answers import Answers, Breaches, show
 from shoal.simulations.operations.datacenters import Datacenters
+from shoal.simulations.operations.durability import Durability
+from shoal.simulations.operations.entries import Entry
 from shoal.simulations.operations.lateness import Lateness, is_behind
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
 from shoal.simulations.operations.observer import Observer
 from shoal.simulations.operations.truth import Member
-from shoal.simulations.operations.view import LIVE, Answer, View, show_lookup
+from shoal.simulations.operations.view import LIVE, Answer, Lookup, View, show_lookup
 from shoal.simulations.result import Violation
 
 FAILURES_OF_FLAPPING = 2
@@ -62,6 +65,7 @@ class Oracle:
         self._is_skewed = is_skewed
         self._datacenters = Datacenters(ledger, self.counts)
         self._lateness = Lateness(ledger, self.counts)
+        self._durability = Durability(ledger, self.counts)
         self._allowances = Allowances(ledger.truth, ledger.conditions)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
@@ -91,6 +95,7 @@ class Oracle:
             self._datacenters.check,
             self._lookups_pass_over_unusable_datacenters,
             self._lateness.check,
+            self._entries_outlive_hosts,
         )
         for member, view in views.items():
             node = self._ledger.nodes[member]
@@ -291,6 +296,19 @@ class Oracle:
             self.report(member, [("rejected/own", "the node does not serve its own service")])
         if "key" not in str(status["findings"]):
             self.report(member, [("rejected/status", "status does not name the key")])
+
+    # --- turnover -------------------------------------------------------------------------------
+
+    def _entries_outlive_hosts(self, node: Observer, view: View) -> Breaches:
+        trusts_home = self._datacenters.misses_only_remote_members(node, view)
+        for entry, found in view.entries.items():
+            is_trusted = trusts_home and entry.datacenter == node.member.datacenter
+            yield from self._durability.check(node, entry, found, may_doubt=view.is_partial and not is_trusted)
+
+    def check_watched_entry(self, member: Member, entry: Entry, found: Lookup) -> None:
+        """Check an external entry as soon as a blocking query returns it, however briefly that result lasts."""
+        node = self._ledger.nodes[member]
+        self.report(member, self._durability.check(node, entry, {"a blocking query": found}, may_doubt=True))
 
     # --- the other properties -------------------------------------------------------------------
 

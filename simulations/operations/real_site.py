@@ -25,6 +25,7 @@ from shoal.simulations.operations.history import (
     NODES_MAX,
     SHARED_SEED_COUNT,
     SITE_OPERATIONS,
+    TURNOVER_OPERATIONS,
     History,
     Operation,
 )
@@ -46,7 +47,7 @@ READS_MAX = 20
 
 def run_on_agents(history: History, directory: Path) -> Runner:
     """Run a history in real time, and return the finished run. Raises `ValueError` if it needs the simulation."""
-    simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS, *SITE_OPERATIONS)
+    simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS, *SITE_OPERATIONS, *TURNOVER_OPERATIONS)
     has_simulated_option = history.is_skewed or history.catalog_limit or history.in_dc2
     if has_simulated_option or any(step.operation in simulated for step in history.steps):
         raise ValueError(f"these exist only in the simulation: skewed, catalog-limit, dc2, {', '.join(simulated)}")

@@ -13,8 +13,10 @@ import trio
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.chatter import Chatter
 from shoal.simulations.operations.deploys import Deploys
+from shoal.simulations.operations.entries import Entry
+from shoal.simulations.operations.entry_reads import watch_entry
 from shoal.simulations.operations.front_ends import HttpReply
-from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, History, Operation, Step
+from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, WRITES, History, Operation, Step
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.link_steps import change_links
 from shoal.simulations.operations.links import Links
@@ -25,12 +27,14 @@ from shoal.simulations.operations.machine import (
     SERVICE_PORT,
     SHARED_SERVICE,
     WATCHED_SERVICES,
+    Machine,
     Seed,
 )
 from shoal.simulations.operations.oracle import Oracle
 from shoal.simulations.operations.ranks import rank
 from shoal.simulations.operations.truth import Member, State, Truth
-from shoal.simulations.operations.view import TAG, Answer, View, show_lookup
+from shoal.simulations.operations.turnover_steps import Turnover
+from shoal.simulations.operations.view import TAG, Answer, Lookup, View, show_lookup
 from shoal.simulations.result import Moment
 
 FIRST_SAMPLE_S = 0.2
@@ -44,6 +48,7 @@ STATUS_WAIT_INTERVALS = 5
 ENDING_INTERVALS_MAX = 400
 """More than any chain of the oracle's deadlines."""
 BOOT_S = 3.0
+DAY_S = 86_400
 JOURNAL_PAGE_MAX = 1_000
 
 
@@ -104,6 +109,12 @@ class SimulatedSite(Site, Protocol):
     async def watch(self, name: str, service: str, on_answer: Callable[[Answer], None]) -> None:
         """Block on a service at a node's current process, and pass on every answer."""
 
+    def machine(self, name: str) -> Machine:
+        """Return a machine with all its verbs."""
+
+    def skip_time(self, seconds: float) -> None:
+        """Advance the clocks of all machines, present and future."""
+
 
 class Runner:
     """One run of a history. Afterward, `oracle` has the violations and `timeline` has the steps and the views."""
@@ -124,6 +135,7 @@ class Runner:
         self._shown: dict[str, str] = {}
         self._shown_at = 0.0
         self.oracle = Oracle(self._ledger, is_skewed=history.is_skewed)
+        self._turnover = Turnover(self._ledger, self.oracle, self._simulated_machine, self._advance)
         self.timeline: list[Moment] = []
 
     @property
@@ -183,6 +195,11 @@ class Runner:
         if member.state is State.RUNNING:
             self._truth.now = self._clock()
             self.oracle.check_watched(member, answer)
+
+    def _on_lookup(self, member: Member, entry: Entry, found: Lookup) -> None:
+        if member.state is State.RUNNING:
+            self._truth.now = self._clock()
+            self.oracle.check_watched_entry(member, entry, found)
 
     async def _wait(self, seconds: float) -> None:
         await self._watch(seconds)
@@ -255,6 +272,8 @@ class Runner:
         members = [truth.current[name] for name in step.names if name in truth.current]
         if operation is Operation.COLD_START:
             members = [member for member in truth.members if member.has_process]
+        if operation is Operation.RESTORE:
+            members = list(filter(self._turnover.can_restore, members))
         self._ledger.begin_step(may_interfere=operation is not Operation.FORCE_LEAVE)
         actions: dict[Operation, tuple[Callable[[Member], Awaitable[None]], ...]] = {
             Operation.START: (self._start,),
@@ -265,6 +284,11 @@ class Runner:
             Operation.COLD_START: (self._lose, self._boot, self._start),
             Operation.RENUMBER: (self._stop, self._renumber, self._start),
             Operation.REBUILD: (self._lose, self._wipe, self._boot, self._start),
+            Operation.RECREATE: (self._stop, self._wipe, self._start),
+            Operation.RESTORE: (self._stop, self._turnover.restore, self._start),
+            Operation.SNAPSHOT: (partial(self._turnover.save, is_backup=False),),
+            Operation.BACKUP: (partial(self._turnover.save, is_backup=True),),
+            Operation.PRUNE: (self._turnover.prune,),
             Operation.LEAVE: (self._leave,),
             Operation.SCALE_DOWN: (self._stop, self._lose),
             Operation.LOSE: (self._lose,),
@@ -293,6 +317,14 @@ class Runner:
                 self._advance()
         elif operation is Operation.ADD:
             await self._add()
+        elif operation is Operation.REPLACE:
+            for member in members:
+                await self._replace(member)
+        elif operation in WRITES:
+            await self._write_entry(step)
+        elif operation is Operation.SKIP_DAYS:
+            assert isinstance(self._site, SimulatedSite)
+            self._site.skip_time(step.amount * DAY_S)
         elif operation is Operation.ROTATE_KEY:
             for member in members:
                 await self._rotate_key(member)
@@ -311,9 +343,22 @@ class Runner:
         self._machines[f"n{len(self._machines) + 1}"] = machine
         return machine
 
+    def _simulated_machine(self, name: str) -> Machine:
+        assert isinstance(self._site, SimulatedSite)
+        return self._site.machine(name)
+
     async def _add(self) -> None:
         if member := self._add_member():
             await self._start(member)
+
+    async def _replace(self, member: Member) -> None:
+        """Start a new machine at the address of another. That one is powered off, and would return at a new address."""
+        await self._lose(member)
+        if successor := self._add_member():
+            successor.host = member.host
+            await self._renumber(member)
+            self._simulated_machine(successor.name).renumber(successor.host)
+            await self._start(successor)
 
     def _add_member(self) -> Member | None:
         if (count := len(self._truth.current)) == NODES_MAX:
@@ -345,6 +390,8 @@ class Runner:
         if isinstance(self._site, SimulatedSite):
             for service in WATCHED_SERVICES:
                 self._watchers.start_soon(self._site.watch, member.name, service, partial(self._on_answer, member))
+            for entry in self._history.entries:
+                watch_entry(self._site.machine(member.name), entry, partial(self._on_lookup, member, entry))
         if member.check is not None:  # a crash may have lost the last heartbeat, so the service repeats it
             await self._set_check(member, member.check)
 
@@ -410,6 +457,11 @@ class Runner:
         reply = await self._site.register_external(member.name)
         if reply.status != HTTPStatus.OK:
             self.oracle.report(member, [("changes/rejected", f"registering an external node returns {reply.status}")])
+
+    async def _write_entry(self, step: Step) -> None:
+        if member := self._truth.current.get(step.names[0]):
+            entry = Entry(step.amount, self._history.datacenter_of(step.names[-1]))
+            await self._turnover.write(member, entry, is_removal=step.operation is Operation.DELETE_ENTRY)
 
     async def _deregister(self, member: Member) -> None:
         if member.check and await self._change(member, "DELETE", f"/v1/cluster/registrations/{CHANGING_SERVICE}"):
@@ -512,6 +564,9 @@ def _describe(view: View) -> str:
         parts.append(f"{CHANGING_SERVICE} at {' '.join(sorted(hosts))}")
     if view.external is not None:
         parts.append(f"{EXTERNAL_SERVICE} fails over to {show_lookup(view.external.failover['DNS'])}")
+    for entry, found in view.entries.items():
+        if found["DNS"] != frozenset():
+            parts.append(f"{entry.service} has {show_lookup(found['DNS'])}")
     if deployed := view.deployed.get("embedding"):
         releases = sorted(Counter(instance.port for instance in deployed).items())
         parts.append(", ".join(f"{count} of release {release}" for release, count in releases))

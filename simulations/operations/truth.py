@@ -153,6 +153,10 @@ class Truth:
         """Return a member and the running ones to which a chain of UDP links leads, whether it knows them or not."""
         return frozenset({member, *_follow(member, self.running, self.has_udp)})
 
+    def find_group(self, member: Member, members: Collection[Member]) -> set[Member]:
+        """Return the other ones of some members to which any chain of links among them leads."""
+        return _follow(member, members, self.has_either)
+
     def refuses(self, member: Member, node: Member) -> bool:
         """Return whether a member's port refuses a node's connections."""
         return member.state is State.EXITED and not member.has_sidecar and self.has_tcp(node, member)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
 
+from shoal.simulations.operations.entries import Entry
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE
 
@@ -87,6 +88,8 @@ class View:
     """By service, if the cluster has several datacenters."""
     external: DatacenterLookups | None = None
     """For `EXTERNAL_SERVICE`, if the history has external nodes."""
+    entries: Mapping[Entry, dict[str, Lookup]] = field(default_factory=dict)
+    """The external entries that the history writes, by front end."""
 
     @property
     def live(self) -> set[str]:

@@ -24,6 +24,8 @@ from shoal.simulations.operations.datacenter_reads import (
     look_up_by_datacenter,
     merge_datacenters,
 )
+from shoal.simulations.operations.entries import Entry
+from shoal.simulations.operations.entry_reads import look_up_entry
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
 from shoal.simulations.operations.history import History
 from shoal.simulations.operations.machine import (
@@ -67,13 +69,23 @@ class VirtualSite:
         self._cluster = cluster
         self._readers: dict[str, _Reader] = {}
         self._key_files: list[Path] = [cluster.key_file]
+        self._skipped_s = 0.0
 
     def create(self) -> Machine:
         machine = self._cluster.create(key_file=self._key_files[-1])
         machine.settings["datacenter"] = self._history.datacenter_of(machine.name)
         if self._history.is_skewed:
             machine.clock_offset_s = CLOCK_OFFSETS_S[(len(self._cluster.machines) - 1) % len(CLOCK_OFFSETS_S)]
+        machine.skip_time(self._skipped_s)
         return machine
+
+    def machine(self, name: str) -> Machine:
+        return self._cluster[name]
+
+    def skip_time(self, seconds: float) -> None:
+        self._skipped_s += seconds
+        for machine in self._cluster.machines:
+            machine.skip_time(seconds)
 
     def apply_links(self) -> None:
         """Do nothing: the network consults the links for each packet."""
@@ -134,6 +146,8 @@ class _Reader:
         self._datacenters = history.datacenters
         self._has_datacenters = len(self._datacenters) > 1
         self._has_external_nodes = history.has_external_nodes
+        self._entries = history.entries
+        self._entry_lookups: dict[Entry, tuple[object, dict[str, Lookup]]] = {}
         self._by_datacenter: dict[str, DatacenterLookups] = {}
         self._sample: tuple[object, View] | None = None
         self._view: tuple[object, View] | None = None
@@ -150,7 +164,16 @@ class _Reader:
             view = await self._read_view(services, members, (flags, readiness))
             view = replace(view, by_datacenter=dict(self._by_datacenter), external=await self._look_up_external())
             self._sample = (key, await self._add_instances(view))
-        return self._sample[1]
+        if not self._entries:
+            return self._sample[1]
+        return replace(self._sample[1], entries={one: await self._look_up_entry(one, flags) for one in self._entries})
+
+    async def _look_up_entry(self, entry: Entry, flags: object) -> dict[str, Lookup]:
+        """Ask DNS at every sample, and the other front ends if its response or the node's doubts have changed."""
+        key = (await self._machine.resolve(entry.dns_name), flags)
+        if entry not in self._entry_lookups or self._entry_lookups[entry][0] != key:
+            self._entry_lookups[entry] = (key, await look_up_entry(self, entry))
+        return self._entry_lookups[entry][1]
 
     async def _read_view(self, services: Sequence[str], members: dict[str, Listed], flags: object) -> View:
         node = self.node
