@@ -42,5 +42,19 @@ _TEXTS = {
         "heal; split n3 n4; deploy-large 1 n1; wait 2; heal; deploy 1 n1; wait 2; "
         "stop n5; deploy 2 n6; start n5; deploy-large 2 n6; lose n2 n9; deploy-large 1 n12"
     ),
+    "entry-host-recreated": "lan 2; put-entry 1 n2; recreate n2",
+    "entry-host-pruned-early": "lan 2; put-entry 1 n1; scale-down n1; prune n2",
+    "entry-host-lost-in-shutdown": "lan 3; put-entry 1 n3; wait 1.8; scale-down n1 n2 n3; start n2",
+    "entry-in-site-without-uplink": (
+        "lan 3 dc2=n2,n3; put-entry 3 n2; wait 0.5; leave n2; wait 27.9; stop n3; split n3; start n3"
+    ),
+    "deleted-entry-in-warm-pool": (
+        "lan 3 seeded; put-entry 1 n1; wait 3; scale-down n1; wait 15; delete-entry 1 n2; wait 3; "
+        "recreate n2; wait 25; recreate n3; wait 25; skip-days 45; wait 5; start n1"
+    ),
+    "outdated-entries-in-backup": (
+        "lan 2 seeded; put-entry 1 n1; put-entry 2 n1; backup n1; delete-entry 1 n1; put-entry 2 n1; wait 3; "
+        "skip-days 45; wait 5; restore n1"
+    ),
 }
 NAMED = {name: History.parse(text) for name, text in _TEXTS.items()}
