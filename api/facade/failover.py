@@ -102,8 +102,10 @@ class Failover:
             if known is not None and datacenter_of(known).lower() != datacenter:
                 continue
             listed = membership.get(id)
-            is_reaped = listed is None and self._node.engine.context.peers.state(id) is SILENT
-            if not is_reaped and (listed is None or listed.serf_status is not Status.FAILED):
+            # A verdict of an earlier run that is too old to be shown says nothing about the datacenter today.
+            was_shown = known is not None or membership.forgotten(id) is not None
+            is_unlisted = listed is None and was_shown and self._node.engine.context.peers.state(id) is SILENT
+            if not is_unlisted and (listed is None or listed.serf_status is not Status.FAILED):
                 return False
             has_failed = True
         return has_failed

@@ -62,6 +62,8 @@ RECORD_GROWTH_MAX = 27
 `twin` field."""
 PROOF_PAUSE = 10
 """Probe intervals between records published in response to `RecordReq`. Honest members ask every thirty."""
+FORGOTTEN_AHEAD_MAX = 1 << 32
+"""How far an earlier run may be ahead: about 4,000 restarts in quick succession, or a clock that was 50 days fast."""
 DUPLICATES_BURST = 4
 """Reports of a duplicate identity that are acted on in a burst; after that, one per probe interval. The reports cannot
 be verified."""
@@ -330,6 +332,16 @@ class OwnRecord:
         if notice.incarnation != self.incarnation or self.has_left:
             return False
         return self._refute(now)
+
+    def outrank_forgotten(self, now: float, incarnation: int) -> None:
+        """Supersede a later incarnation at which a peer has reaped this node, because its disk was restored since.
+
+        The peer no longer has the record to prove it, so the step is limited in size and rate.
+        """
+        is_plausible = self.incarnation < incarnation <= self.incarnation + FORGOTTEN_AHEAD_MAX
+        if is_plausible and not self.has_left and self._proofs.take(now):
+            self._context.emit(StartRaised(incarnation + 1))
+            self._publish(now, self.profile, incarnation + 1)
 
     def answer_record_req(self, now: float, incarnation: int) -> None:
         """Publish a fresh record to prove liveness to a member that can only reach this node through relays."""

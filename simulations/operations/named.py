@@ -56,5 +56,8 @@ _TEXTS = {
         "lan 2 seeded; put-entry 1 n1; put-entry 2 n1; backup n1; delete-entry 1 n1; put-entry 2 n1; wait 3; "
         "skip-days 45; wait 5; restore n1"
     ),
+    "restored-after-its-replacement": (
+        "lan 2 seeded; backup n1; restart n1; recreate n1; wait 24; split n1; restore n1; wait 26; heal; wait 40"
+    ),
 }
 NAMED = {name: History.parse(text) for name, text in _TEXTS.items()}

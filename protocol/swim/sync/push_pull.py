@@ -301,6 +301,8 @@ class PushPullSync:
                     self._forgotten[gone] = None
         for id, incarnation, age_s in message.forgotten:
             self._updates.handle_forgotten(now, id, incarnation, age_s)
+            if id == self._context.own_id:
+                self._updates.outrank_forgotten(now, incarnation)
         if self.stage is SyncStage.PAGE:  # the claims that this side requested
             return
         self._beaten |= dict.fromkeys(self._find_beaten(message))

@@ -5,7 +5,7 @@ import pytest
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Cloned, DuplicateFound, LeaveEnded, PersistPresence, PersistReserve
-from shoal.protocol.swim.own_record import REFUTATIONS_BURST, RESERVE_STEP, first_incarnation
+from shoal.protocol.swim.own_record import FORGOTTEN_AHEAD_MAX, REFUTATIONS_BURST, RESERVE_STEP, first_incarnation
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.field import INCARNATION_MAX
 from shoal.protocol.wire.message import Claim, Forgotten
@@ -239,3 +239,10 @@ def test_accusations_raise_awareness_three_times_and_then_rarely() -> None:
     assert engine.context.awareness.score == 3
     engine.local.answer_claim(10.0, Claim(ACCUSER.accuse(ME.id, engine.local.incarnation)))
     assert engine.context.awareness.score == 4
+
+
+def test_later_incarnation_in_a_sync_is_outranked_within_limits() -> None:
+    engine = started(ME, None, PEER.record(FIRST))
+    for incarnation in (FIRST + FORGOTTEN_AHEAD_MAX + 1, FIRST + 100, FIRST + 200):
+        engine.updates.outrank_forgotten(0.0, incarnation)
+    assert engine.local.incarnation == FIRST + 101

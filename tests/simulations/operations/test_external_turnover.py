@@ -132,3 +132,18 @@ async def test_every_entry_survives_when_the_cluster_shrinks_below_its_limit(clu
     [host] = cluster.running
     found = (await host.consul("/v1/health/service/db")).json()
     assert [len(one["Checks"]) for one in found] == [798, 798]
+
+
+@simulated(nodes=3, reap_after=60)
+async def test_verdict_from_before_a_long_absence_causes_no_failover(cluster):
+    host, *others = cluster.machines
+    await shut_down(*others)
+    await cluster.until(lambda: host.node.is_partial and set(host.statuses().values()) == {"alive", "failed"})
+    await trio.sleep(10)
+    await host.stop()
+    await trio.sleep(120)
+    await host.start()
+    standby = await cluster.add(datacenter="west")
+    await standby.node.register("db")
+    await trio.sleep(5)
+    assert await host.dig("db.query.consul") == ("SERVFAIL", [])
