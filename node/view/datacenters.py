@@ -55,7 +55,7 @@ class PeerDatacenters:
         peers = self._peers
         if view not in (View.PARTIAL, View.ISOLATED) or not self._knows_cluster or local is None:
             return frozenset()
-        if peers.is_released_early(now):  # a member elsewhere may hold external nodes of this datacenter
+        if peers.is_released_early(now):  # a member elsewhere may have newer external nodes of this datacenter
             return frozenset()
         # An isolated node hears nothing from the peers that still await their verdict, either.
         doubted_states = (*PRESENT, SILENT) if view is View.ISOLATED else peers.doubted_states

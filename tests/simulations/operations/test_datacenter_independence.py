@@ -94,13 +94,15 @@ async def test_restart_while_another_site_is_dark(cluster, neighbor, dark_s):
 async def test_site_that_boots_early_denies_nothing_that_another_may_hold(cluster):
     host, remote = await form(cluster, "dc1", "dc2")
     external = {"Node": "db", "Address": "10.9.0.1", "Datacenter": "dc1", "Service": {"Service": "db"}}
-    await remote.consul("/v1/catalog/register", "PUT", external)
+    await remote.consul("/v1/catalog/register", "PUT", external | {"Service": {"Service": "stored"}})
     await trio.sleep(3)
     await host.stop()
+    await remote.consul("/v1/catalog/register", "PUT", external)
     cluster.links.split(host.name)
     await host.start()
     await trio.sleep(PROMPT_S)
     assert await host.dig("svc-n1.service.consul") == ("NOERROR", [host.address])
+    assert await host.dig("stored.service.consul") == ("NOERROR", ["10.9.0.1"])
     assert await host.dig("db.service.consul") == ("SERVFAIL", [])
     assert (await host.consul("/v1/health/service/db")).status == 500
     assert (await host.consul("/v1/catalog/datacenters")).json() == ["dc1", "dc2"]
