@@ -10,7 +10,7 @@ Three rules keep the copies from doing harm:
 * **A partial view** is no reason to volunteer while any listed member has the record, even a failed one. Otherwise an
   outage of the network would make every node publish everything.
 * **A second copy** is published only while the catalog and this node's quota have room to spare.
-* **A node without room** takes turns with the records that nobody carries, once for each member that arrives.
+* **A node whose quota is full** rotates through the records that nobody carries, once after each join.
 """
 
 from collections.abc import Container
@@ -188,23 +188,28 @@ class Carriers:
         wanted = 0 if record is None else store.carriers_wanted(record)
         others = [id for id in store.copies(key) if id != self._context.own_id and self._membership.is_live(id)]
         holders = store.holders(key)
-        is_carried = any(id in others for id in holders)
+        has_newest = any(id in others for id in holders)
+        carriers = others if has_newest else []  # an outdated carrier counts only if it has someone to follow
+        needed = wanted if self._conditions.wants_spares else min(wanted, 1)
+        due_at = None
         if item in self.outbox:
-            wanted = min(wanted, 1) if self._conditions.is_crowded else wanted
-            if not wanted or (is_carried and self._count_ahead(item, others, holders) >= wanted):
-                self.outbox.withdraw(item)
-            else:
-                self._publish(item)
-            due_at = None
-        elif not wanted or (is_carried and (len(others) >= wanted or not self._conditions.wants_spares)):
-            due_at = None
-        else:
-            due_at = self._volunteer(item, wanted, others if is_carried else [], is_listed=bool(holders))
+            self._follow_or_withdraw(item, wanted, carriers, holders)
+        elif len(carriers) < needed:
+            due_at = self._volunteer(item, wanted, carriers, is_listed=bool(holders))
         if due_at is None:
             self._due_at.pop(item, None)
             self._short_since.pop(item, None)
         else:
             self._due_at[item] = due_at
+
+    def _follow_or_withdraw(self, item: Item, wanted: int, carriers: list[MemberId], holders: list[MemberId]) -> None:
+        """Keep publishing the newest version of a record, unless enough carriers come before this node."""
+        kept = min(wanted, 1) if self._conditions.is_crowded else wanted
+        is_surplus = not kept or self._count_ahead(item, carriers, holders) >= kept
+        if is_surplus:
+            self.outbox.withdraw(item)
+        else:
+            self._publish(item)
 
     def _count_ahead(self, item: Item, others: list[MemberId], holders: list[MemberId]) -> int:
         """Count the carriers that come before this node. Those of the newest version go first, so a writer stays."""
@@ -216,7 +221,8 @@ class Carriers:
     def _volunteer(self, item: Item, wanted: int, carriers: list[MemberId], *, is_listed: bool) -> float | None:
         """Publish a record that has too few carriers if it is this node's turn, or else return when to check again."""
         conditions = self._conditions
-        if not conditions.may_publish or (conditions.is_partial and is_listed):
+        may_be_cut_off = conditions.is_partial and is_listed  # its carriers may only seem to have failed
+        if may_be_cut_off or not conditions.may_publish:
             self._short_since.pop(item, None)
             return inf
         now = trio.current_time()
@@ -254,7 +260,7 @@ class Carriers:
         return sum(precedence(self._membership, id, placement) < own for id in members)
 
     def _room_at(self, item: Item) -> float:
-        """Return when the oldest record of this node may give way: once every member has had it, as a rule."""
+        """Return when this node may withdraw its oldest record to publish another. Newcomers must receive it first."""
         store, key = item
         if self.outbox.has_expendable and not store.is_expendable(store.get(key)):
             return -inf

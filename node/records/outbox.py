@@ -69,14 +69,17 @@ class Outbox:
         record = store.get(key)
         metadata = store.metadata(key)
         before = self._published.get(item)
-        if record is None or (before is not None and (before.record, before.metadata) == (record, metadata)):
+        is_unchanged = before is not None and (before.record, before.metadata) == (record, metadata)
+        if record is None or is_unchanged:
             return
         if before is not None and before.metadata == metadata and store.is_minor(key, before.record, record):
             priority = Priority.OUTPUT
         self.make_room()
         fact_key = store.encode_key(key)
         self._publish(fact_key, store.encode(record), metadata, priority)
-        self._is_saved &= self._published.pop(item, None) is not None
+        if before is None:
+            self._is_saved = False
+        self._published.pop(item, None)  # it becomes the newest
         self._published[item] = _Published(record, metadata, _digest(fact_key), self._driver.now)
         self._expendable.pop(item, None)
         if store.is_expendable(record):

@@ -95,7 +95,8 @@ class ExternalCompaction:
             entry = self._entries.get(key)
             if entry is not None and self._horizons.is_void(key, entry):
                 self._entries.discard(key)
-                names += [key.node] if entry.body else []
+                if entry.body:
+                    names.append(key.node)
         if names:
             _log.warning(
                 "dropped %d entries of external nodes, such as %a, which the cluster no longer has. If they were "

@@ -146,7 +146,8 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         body = self.body(key)
         if entry is not None and manifest is not None and key.part is Part.SERVICE and self.accepts(key, entry):
             is_complete = manifest.digest == self._compute_manifest(key).digest
-            if entry.body and (key in self._awaited or not (body or is_complete)):
+            arrives_early = not body and not is_complete
+            if entry.body and (arrives_early or key in self._awaited):
                 self._awaited[key] = manifest
         self.put_copy(owner, key, entry)
         self._verify_checks(key)
@@ -225,8 +226,10 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         if not digests:
             del self._digests[node_key]
         scopes = (None if before is None else before.scope, None if check is None else check.service_id)
-        if before is not None and check is not None and (before.scope, before.status) == (scopes[1], check.status):
-            return
+        if before is not None and check is not None:
+            keeps_manifests = (before.scope, before.status) == (check.service_id, check.status)
+            if keeps_manifests:
+                return
         for service in self.services_of(key):
             if service.id in scopes or "" in scopes:  # a node check is in the manifest of every service
                 self._verify_checks(service)

@@ -160,10 +160,13 @@ class LossMarks:
     def retire_member(self, id: MemberId, *, is_pruned: bool) -> None:
         """Dismiss the losses of a member that an operator forces to leave. After an error, that takes a prune."""
         member = self._engine.membership.get(id)
-        if is_pruned or member is None or not member.record.left_on_error:
-            losses = chain(self._losses.records.current(), *self._losses.pending())
-            self._dismiss(loss for loss in losses if loss.owner == id != self._engine.context.own_id)
-            self._save()
+        needs_prune = member is not None and member.record.left_on_error
+        is_own = id == self._engine.context.own_id  # a node cannot force itself to leave
+        if is_own or (needs_prune and not is_pruned):
+            return
+        losses = chain(self._losses.records.current(), *self._losses.pending())
+        self._dismiss(loss for loss in losses if loss.owner == id)
+        self._save()
 
     # --- dismissing and expiring ----------------------------------------------------------------
 

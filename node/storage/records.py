@@ -32,7 +32,9 @@ class RecordRows:
     def load_carried(self) -> bytes | None:
         """Read the list of carried records; None if no run has stored one."""
         rows = self._store._read("SELECT CAST(value AS BLOB) FROM meta WHERE key = 'carried'")
-        return rows[0][0] or b"" if rows else None
+        if not rows:
+            return None
+        return rows[0][0] or b""
 
     def put_carried(self, digests: bytes) -> None:
         """Queue that list for the next write."""

@@ -43,3 +43,13 @@ def old(released, tmp_path):
         yield cluster.seed
     finally:
         cluster.take_down()
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """Return an empty cluster whose agents serve Consul's API."""
+    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
+    try:
+        yield cluster
+    finally:
+        cluster.take_down()

@@ -3,7 +3,6 @@
 import pytest
 
 from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
-from shoal.simulations.processes.cluster import Cluster
 from tests.compatibility.archives import unpack
 from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
 from tests.support.polling import wait_until
@@ -11,15 +10,6 @@ from tests.support.polling import wait_until
 pytestmark = pytest.mark.end_to_end
 
 EARLIER_RELEASES = ("0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0")
-
-
-@pytest.fixture
-def cluster(tmp_path):
-    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
-    try:
-        yield cluster
-    finally:
-        cluster.take_down()
 
 
 def test_two_sites_keep_their_own_node_when_one_is_renamed(cluster):

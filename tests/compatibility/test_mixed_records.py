@@ -6,20 +6,10 @@ import signal
 import pytest
 
 from shoal.simulations.processes.agent_process import COMMAND
-from shoal.simulations.processes.cluster import Cluster
 from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
 from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
-
-
-@pytest.fixture
-def cluster(tmp_path):
-    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
-    try:
-        yield cluster
-    finally:
-        cluster.take_down()
 
 
 def stop(*agents):
