@@ -93,6 +93,7 @@ class Node:
 
         # The components that programs, the agent and the APIs use directly.
         self.driver = driver
+        self.supervisor = components.supervisor
         self.event_log = components.event_log
         self.history = components.history
         self.member_list = components.member_list
