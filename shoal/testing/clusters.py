@@ -20,6 +20,7 @@ from shoal.embedding.trio_node import Node, open_node
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, Given
 from shoal.node.node import NodeEnded
+from shoal.node.process.supervisor import fail_on_errors
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.storage.lock import LOCK_FILE_NAME
 from shoal.protocol.error import InvalidRequest, lone_error
@@ -51,6 +52,7 @@ class _BaseNodes(Generic[N]):
             raise InvalidRequest(f"the size of a test cluster must be an integer from 0 to {SIZE_MAX}, not {size!r}")
         if keys := ", ".join(key for key in PER_NODE if key in settings):
             raise InvalidRequest(f"the nodes of a test cluster cannot share {keys}: use add() to configure one node")
+        stack.enter_context(fail_on_errors())
         self._directory = stack.enter_context(temporary_directory())
         write_key_file(key_file := self._directory / "cluster.key")
         defaults = {"profile": "local", "bind": "127.0.0.1:0", "key_file": key_file, "restart_grace": "0s"}
@@ -186,11 +188,7 @@ class _BaseNodes(Generic[N]):
     def _partition(self, side: tuple[AnyNode, ...]) -> Iterator[float]:
         names = frozenset(map(self._name_of, side))
         ports = self._live_ports()
-        if elsewhere := sorted({peer for _, peer in self._listed_live()} - self._switch.known_names()):
-            raise InvalidRequest(
-                f"cannot partition the cluster while {', '.join(elsewhere)} runs in another process: "
-                "start that node in a thread instead, or use shoal.testing.simulate"
-            )
+        self._require_one_process()
         if not names <= ports.keys():
             raise self._not_live("be cut off")
         if not names or names == ports.keys():
@@ -199,7 +197,24 @@ class _BaseNodes(Generic[N]):
         self._switch.sides.append(names)
         configs = [port.node.config for port in ports.values()]
         configured_s = max(max(one.host_timeout or 0, one.link_timeout or 0) for one in configs)
-        yield from _poll(lambda: self._still_listed(self._switch.separates), PARTITION_TIMEOUT_S + configured_s)
+
+        def obstacle() -> str:
+            self._require_one_process()  # the ports lag behind the nodes, and a worker may join at any time
+            return self._still_listed(self._switch.separates)
+
+        try:
+            yield from _poll(obstacle, PARTITION_TIMEOUT_S + configured_s)
+        except InvalidRequest:
+            self._switch.sides.remove(names)
+            raise
+
+    def _require_one_process(self) -> None:
+        """Reject a partition that a member in another process would bridge."""
+        if elsewhere := sorted({peer for _, peer in self._listed_live()} - self._switch.known_names()):
+            raise InvalidRequest(
+                f"cannot partition the cluster while {', '.join(elsewhere)} runs in another process: "
+                "start that node in a thread instead, or use shoal.testing.simulate"
+            )
 
     def _heal(self) -> Iterator[float]:
         self._switch.sides = []
@@ -381,6 +396,7 @@ def cluster(size: int = 3, **settings: Unpack[Given]) -> Iterator[Nodes]:
         InvalidRequest: if the size is out of range, or a setting such as `name` cannot be shared.
         ConfigError: if a setting is unknown or invalid.
         TimeoutError: if a node has not joined after 30 seconds.
+        AssertionError: at the end of the block, if a node has contained an internal error, which is a bug in Shoal.
     """
     with ExitStack() as stack:
         nodes = Nodes(stack, size, settings)

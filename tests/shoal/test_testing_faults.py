@@ -13,6 +13,7 @@ import trio
 import shoal
 from shoal import aio, blocking, testing
 from shoal.node.config.load import load
+from shoal.testing import switch
 
 pytestmark = pytest.mark.end_to_end
 
@@ -109,6 +110,26 @@ def test_worker_process_gets_its_config_and_can_crash():
             assert worker.exitcode == -signal.SIGKILL
             with pytest.raises(shoal.InvalidRequest, match="live node"):
                 nodes.crash("worker")
+        finally:
+            worker.kill()
+
+
+def test_partition_is_rejected_even_if_the_switch_learns_of_a_worker_late(monkeypatch):
+    read_statuses = switch._read_statuses
+    with testing.cluster(2) as nodes:
+
+        def read_late(node):
+            is_partitioned = bool(nodes._switch.sides)
+            return {name: status for name, status in read_statuses(node).items() if name != "worker" or is_partitioned}
+
+        monkeypatch.setattr(switch, "_read_statuses", read_late)
+        worker = multiprocessing.get_context("spawn").Process(target=work, args=[nodes.config(name="worker")])
+        worker.start()
+        try:
+            nodes.wait_until(lambda: "worker" in live(nodes[0]), 90)
+            with pytest.raises(shoal.InvalidRequest, match="another process"):
+                nodes.partition("n1")
+            nodes.wait_until(lambda: all(len(node.members(shoal.Status.ALIVE)) == 3 for node in nodes))
         finally:
             worker.kill()
 
