@@ -53,7 +53,7 @@ def build_http_app(
     """
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
-    app = HttpApp(counter)
+    app = HttpApp(counter, facade.supervisor)
     access = partial(Access, facade, enforces=settings.acl, loopback_reads=settings.loopback_reads)
     nomad_access = access(nomad_token, wording=NOMAD_WORDING, protects_join=settings.join_requires_token)
     app.register_blueprint(nomad_blueprint(facade, nomad_access, counter))
@@ -77,7 +77,7 @@ def build_consul_app(
 
     counter = counter or RequestCounter()
     settings = settings or HttpSettings()
-    app = HttpApp(counter)
+    app = HttpApp(counter, facade.supervisor)
     app.url_map.converters.update(CONVERTERS)
     access = partial(Access, facade, enforces=settings.acl, loopback_reads=settings.loopback_reads)
     wording = CONSUL_WORDING if settings.acl else CONSUL_WORDING_WITHOUT_ACL

@@ -160,7 +160,7 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
             close = node._lifetime.close
             async with _open_journal_nursery(state, close) as journal_nursery, open_service_nursery(close) as nursery:
-                nursery.start_soon(REPEATS.run)
+                node.supervisor.start(nursery, REPEATS.run)
                 await node.run_components(nursery, stream_listener, journal_nursery)
                 try:
                     yield _Started(node, nursery, journal_nursery)

@@ -16,6 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings, strategies
 
 from shoal.node.process.repeat_limit import REPEATS
+from shoal.node.process.supervisor import fail_on_errors
 from tests.support import ROOT
 from tests.support.effort import examples, required_markers
 from tests.support.slow_report import SlowReport
@@ -176,6 +177,21 @@ def _log_as_found() -> Iterator[None]:
     logger.handlers[:], logger.propagate = handlers, propagate
     logger.setLevel(level)
     REPEATS.forget()  # else a test would not see a warning that the one before it logged
+
+
+@pytest.fixture(autouse=True)
+def _no_contained_error(request: pytest.FixtureRequest) -> Iterator[list[tuple[str, BaseException]]]:
+    """Fail a test in which a node of this process has contained an error, unless it asks for `contained_errors`."""
+    with fail_on_errors() as errors:
+        yield errors
+        if "contained_errors" in request.fixturenames:
+            errors.clear()
+
+
+@pytest.fixture
+def contained_errors(_no_contained_error) -> list[tuple[str, BaseException]]:
+    """Return the list to which each contained error is added, with the name of its part."""
+    return _no_contained_error
 
 
 @pytest.fixture(autouse=True)

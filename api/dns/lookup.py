@@ -27,6 +27,7 @@ from shoal.api.dns.chain import has_answer
 from shoal.api.dns.query import DnsQuery
 from shoal.api.dns.response import rcode_of
 from shoal.api.dns.upstream import NETWORK_ERRORS, RESEND_S, Attempt, Recursor
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.bounded import back_off
 
@@ -53,7 +54,8 @@ _log: Final = logging.getLogger("shoal.dns")
 class Lookup:
     """One query, and its attempt at each recursor that has been asked."""
 
-    def __init__(self, query: DnsQuery, is_tcp: bool, recursors: Sequence[Recursor]) -> None:
+    def __init__(self, query: DnsQuery, is_tcp: bool, recursors: Sequence[Recursor], supervisor: Supervisor) -> None:
+        self._supervisor = supervisor
         self.query = query
         self.started_at = trio.current_time()
         self.done = trio.Event()
@@ -138,10 +140,8 @@ class Lookup:
         return not may_be_restarting
 
     async def _ask(self, attempt: Attempt) -> None:
-        try:
+        with self._supervisor.contain(__name__):
             await self._ask_until_answered(attempt)
-        except Exception:  # a bug in one lookup must not stop the node
-            _log.exception("cannot query the DNS recursor %s", attempt.recursor.address)
 
     async def _ask_until_answered(self, attempt: Attempt) -> None:
         """Ask one recursor, and again after each failure, until it answers or the lookup is over."""

@@ -15,6 +15,7 @@ import trio
 from shoal.api.dns.lookup import Lookup
 from shoal.api.dns.query import HEADER, DnsQuery
 from shoal.api.dns.upstream import create_recursors
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.protocol.address import Address
 
@@ -29,7 +30,8 @@ class Recursors:
 
     _nursery: trio.Nursery
 
-    def __init__(self, servers: Sequence[Address]) -> None:
+    def __init__(self, servers: Sequence[Address], supervisor: Supervisor) -> None:
+        self._supervisor = supervisor
         self._recursors = create_recursors(servers)
         self._waiting = 0
         self._lookups: dict[Hashable, Lookup] = {}
@@ -59,7 +61,7 @@ class Recursors:
         return reply and query.packet[:2] + reply[2 : HEADER.size] + query.question + reply[end:]
 
     async def _lead(self, key: Hashable, query: DnsQuery, is_tcp: bool) -> bytes:
-        lookup = Lookup(query, is_tcp, [one for one in self._recursors if key not in one.failures])
+        lookup = Lookup(query, is_tcp, [one for one in self._recursors if key not in one.failures], self._supervisor)
         self._lookups[key] = lookup
         try:
             await lookup.run(self._nursery)
@@ -80,6 +82,7 @@ class Recursors:
         if first.answered_by is None:
             return b""
         await trio.lowlevel.checkpoint_if_cancelled()  # as in `resolve`
-        own = Lookup(query, is_tcp, [first.answered_by])  # other EDNS options, such as a cookie, need their own reply
+        # Other EDNS options, such as a cookie, need their own reply.
+        own = Lookup(query, is_tcp, [first.answered_by], self._supervisor)
         await own.run(self._nursery)
         return own.reply

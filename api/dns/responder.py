@@ -52,11 +52,12 @@ class Responder:
 
     def __init__(self, facade: Facade, options: Options) -> None:
         self.stats = facade.dns_stats = DnsStats()
+        self.supervisor = facade.supervisor
         self._catalog = facade.catalog
         self._truncate = options.truncate
         self._zone = Zone(facade, options)
         self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
-        self._recursors = Recursors(options.recursors)
+        self._recursors = Recursors(options.recursors, facade.supervisor)
         self._forwarder = Forwarder(options, self._recursors, self._answer) if options.recursors else None
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

@@ -83,6 +83,7 @@ class Server:
         self, responder: Responder, udp: socket.socket | Endpoint, listening: socket.socket | Endpoint
     ) -> None:
         self._responder = responder
+        self._supervisor = responder.supervisor
         self._stats = responder.stats
         self._udp = udp if isinstance(udp, Endpoint) else Endpoint.of(udp)
         self._listening = listening if isinstance(listening, Endpoint) else Endpoint.of(listening)
@@ -119,11 +120,12 @@ class Server:
     async def _serve(self, shutdown: trio.Event | None, task_status: trio.TaskStatus[None]) -> None:
         async with trio.open_nursery() as nursery:
             async with trio.open_nursery() as readers:
-                readers.start_soon(self._listening.serve_streams, self._serve_connection, nursery)
-                readers.start_soon(self._udp.serve, partial(self._read_datagrams, nursery))
+                self._supervisor.start(readers, self._listening.serve_streams, self._serve_connection, nursery)
+                self._supervisor.start(readers, self._udp.serve, partial(self._read_datagrams, nursery))
                 task_status.started()
                 await (trio.Event() if shutdown is None else shutdown).wait()
                 readers.cancel_scope.cancel()
+            self._listening.close()
             nursery.cancel_scope.deadline = trio.current_time() + DRAIN_S
             self._read_until = trio.current_time() + LAST_QUERY_S
             for read in self._reads:
@@ -137,7 +139,7 @@ class Server:
         while True:
             await trio.lowlevel.wait_readable(udp)
             await yield_if_busy()
-            self._read_batch(nursery, udp)
+            self._supervisor.call(self._read_batch, nursery, udp)  # a restart would delay the other queries
 
     def _read_batch(self, nursery: trio.Nursery, udp: socket.socket) -> None:
         deadline = perf_counter() + BATCH_S
@@ -159,10 +161,9 @@ class Server:
 
     async def _respond_later(self, udp: socket.socket, query: DnsQuery, control: Control, client: Any) -> None:
         try:
-            await yield_if_busy()
-            self._send(udp, await self._responder.respond(query, is_tcp=False, client=client[0]), control, client)
-        except Exception:  # a bug in one answer must not stop the node
-            _log.exception("cannot respond to a DNS query")
+            with self._supervisor.contain(__name__):
+                await yield_if_busy()
+                self._send(udp, await self._responder.respond(query, is_tcp=False, client=client[0]), control, client)
         finally:
             self._pending -= 1
 
@@ -189,14 +190,13 @@ class Server:
         except OSError:  # the client has already reset the connection
             return
         self._connections += 1
-        try:
-            await self._read_queries(stream, client)
-        except* trio.BrokenResourceError:
-            pass
-        except* Exception:  # as for UDP
-            _log.exception("cannot respond to a DNS query")
-        finally:
-            self._connections -= 1
+        with self._supervisor.contain(__name__):
+            try:
+                await self._read_queries(stream, client)
+            except* trio.BrokenResourceError:
+                pass
+            finally:
+                self._connections -= 1
 
     async def _read_message(self, stream: trio.SocketStream) -> bytes:
         with trio.move_on_at(self._read_until) as read:

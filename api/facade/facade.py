@@ -63,6 +63,8 @@ class Facade:
         self._reload = reload
         self.can_reload = reload is not None
         self._config: tuple[object, Config] | None = None
+        self.supervisor = node.supervisor
+        """Contains the errors of a front end, so that they do not end the node."""
         self.members = Members(node)
         self.cluster = ClusterOperations(node)
         self.keys = Keys(node)

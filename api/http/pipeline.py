@@ -18,7 +18,6 @@ Any ASGI server can run the app. Three features of Shoal's own server are option
 shutdown, `CLIENT_STATE` reports failed writes, and `REPLAY` lets the server skip parsing and Quart for a repeated read.
 """
 
-import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from math import inf
@@ -31,6 +30,7 @@ from shoal.api.facade.journal import requested_via
 from shoal.api.http.errors import as_problem
 from shoal.api.http.request import Request
 from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, StreamingResponse, quote_input
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import lone_error
@@ -62,8 +62,6 @@ Route = tuple[str, Sequence[str], Handler]
 Replay = Callable[[Trigger], Awaitable[Response | None]]
 """Runs the handler again for a request that Quart has validated and routed. It takes a function that waits for
 the client to disconnect, and returns None if that happens first."""
-
-_log: Final = logging.getLogger("shoal.http")
 
 
 class MustWait(Exception):
@@ -139,8 +137,9 @@ class OpenStreams:
 class HandlerRunner:
     """Runs the handlers of one listener."""
 
-    def __init__(self, counter: RequestCounter) -> None:
+    def __init__(self, counter: RequestCounter, supervisor: Supervisor) -> None:
         self._counter = counter
+        self._supervisor = supervisor
         self._slots = trio.Semaphore(CONCURRENCY_MAX)
         self._remote_slots = trio.Semaphore(REMOTE_MAX)
 
@@ -171,9 +170,22 @@ class HandlerRunner:
         except Abandoned:
             return None
         except Exception as error:
-            response = error_response(request, error)
-        self._counter.record(request, response.status)
+            response = self.error_response(request, error)
+        self.record(request, response.status)
         return response
+
+    def record(self, request: Request, status: int) -> None:
+        """Count a response."""
+        self._supervisor.call(self._counter.record, request, status)
+
+    def error_response(self, request: Request, error: BaseException) -> Response:
+        """Map an exception to a response in the format of the request's API. An unexpected one is reported."""
+        error = lone_error(error)
+        if problem := as_problem(error):
+            return problem.response(request.path)
+        error.add_note(f"while handling {request.method} {quote_input(request.path)}")
+        self._supervisor.report(__name__, error)
+        return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
 
     async def _call_async(self, request: Request, handler: Handler) -> Response:
         async with self._slots:
@@ -198,15 +210,6 @@ class HandlerRunner:
             self._counter.waiting -= 1
         await yield_if_busy()  # one change may wake thousands
         return is_woken is not None
-
-
-def error_response(request: Request, error: BaseException) -> Response:
-    """Map an exception to a response in the format of the request's API. An unexpected one is logged."""
-    error = lone_error(error)
-    if problem := as_problem(error):
-        return problem.response(request.path)
-    _log.error("HTTP request failed: %s %s", request.method, quote_input(request.path), exc_info=error)
-    return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
 
 
 async def wait_unless_closing(wait: Callable[[], Awaitable[None]], closing: trio.Event, timeout_s: float) -> bool:

@@ -25,10 +25,11 @@ from werkzeug.routing import MapAdapter, PathConverter, RequestRedirect
 from shoal.api.http.asgi import HttpExchange, QuartRequest
 from shoal.api.http.auth import Access
 from shoal.api.http.operation import ATTRIBUTE, Operation, operation_of
-from shoal.api.http.pipeline import REPLAY, Handler, HandlerRunner, RequestCounter, Route, error_response
+from shoal.api.http.pipeline import REPLAY, Handler, HandlerRunner, RequestCounter, Route
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, StreamingResponse
 from shoal.api.http.validation import RequestValidator
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import Abandoned
 
 CLIENT_CLOSED: Final = Response(b"", 499, TEXT_TYPE)
@@ -122,13 +123,12 @@ class HttpApp(QuartTrio):
     asgi_http_class: Any = HttpExchange
     url_rule_class: Any = Rule
 
-    def __init__(self, counter: RequestCounter) -> None:
+    def __init__(self, counter: RequestCounter, supervisor: Supervisor) -> None:
         super().__init__("shoal", static_folder=None, template_folder=None)
         self.config["DEBUG"] = False  # QUART_DEBUG may be set for a program that embeds the node
         self.url_map.merge_slashes = False  # an unknown path is a 404, not a redirect
         self.url_map.converters["path"] = AnyPath
-        self.runner = HandlerRunner(counter)
-        self._counter = counter
+        self.runner = HandlerRunner(counter, supervisor)
         self.before_request(self._validate)
         self.after_request(self._record)
         self.register_error_handler(HTTPException, self._on_http_error)
@@ -183,7 +183,7 @@ class HttpApp(QuartTrio):
     async def _record(self, response: ResponseTypes) -> ResponseTypes:
         request = current_request()
         if not request.is_abandoned:
-            self._counter.record(request.parsed, response.status_code)
+            self.runner.record(request.parsed, response.status_code)
         return response
 
     async def _on_http_error(self, error: HTTPException) -> Any:
@@ -198,7 +198,7 @@ class HttpApp(QuartTrio):
         return CLIENT_CLOSED
 
     async def _on_error(self, error: Exception) -> Any:
-        return error_response(current_request().parsed, error)
+        return self.runner.error_response(current_request().parsed, error)
 
     # --- Quart's extension points ---------------------------------------------------------------
 

@@ -18,6 +18,7 @@ _log: Final = logging.getLogger("shoal.rpc")
 
 async def serve(shared: Shared, listening: Endpoint, task_status: trio.TaskStatus[None]) -> None:
     """Serve the clients of an endpoint until canceled, then close it."""
+    supervisor = shared.facade.supervisor
     count = 0
 
     async def admit(stream: trio.SocketStream) -> None:
@@ -27,12 +28,13 @@ async def serve(shared: Shared, listening: Endpoint, task_status: trio.TaskStatu
             return
         count += 1
         try:
-            enable_keepalive(stream)
-            await serve_session(shared, stream)
+            with supervisor.contain(__name__):
+                enable_keepalive(stream)
+                await serve_session(shared, stream)
         finally:
             count -= 1
 
     with listening, attach_to_log(shared.log_history):
         async with trio.open_nursery() as nursery:
             task_status.started()
-            await listening.serve_streams(admit, nursery)
+            await supervisor.supervise(listening.serve_streams, admit, nursery)

@@ -72,7 +72,7 @@ WITHOUT_BODY: Final = frozenset({"members", "leave", "stats", "list-keys"})
 
 
 async def serve_session(shared: Shared, stream: trio.abc.HalfCloseableStream) -> None:
-    """Serve a client until it disconnects or misbehaves. No error escapes, so none can affect another client."""
+    """Serve a client until it disconnects or misbehaves."""
     connection = Connection(stream)
     try:
         async with trio.open_nursery() as writer:
@@ -91,8 +91,6 @@ async def serve_session(shared: Shared, stream: trio.abc.HalfCloseableStream) ->
         pass
     except* Disconnect as disconnects:
         _log.warning("closing an RPC connection: %s", first_error(disconnects))
-    except* Exception:
-        _log.exception("an RPC connection failed")
 
 
 class _Session:

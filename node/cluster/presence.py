@@ -73,6 +73,7 @@ class Presence:
             lambda: self.discovery.restart() if self.discovery else None,
             lambda: self._was_ready,
             self.update_readiness,
+            supervisor=driver.supervisor,
         )
         self._founding = Founding(driver, self.seeds, completeness)
         self.discovery: Discovery | None = None
@@ -83,8 +84,8 @@ class Presence:
         driver.subscribe(lambda _: self._leave_ended.set(), LeaveEnded)
         driver.subscribe(lambda _: self._restart_announced.set(), RestartAnnounced)
         driver.subscribe(self._on_synced, Synced)
-        driver.subscribe(self._on_presence, PersistPresence)
-        driver.subscribe(self._on_excluded, Expelled, SteppedDown)
+        driver.subscribe(self._on_presence, PersistPresence, is_core=True)
+        driver.subscribe(self._on_excluded, Expelled, SteppedDown, is_core=True)
 
     @property
     def knows_anybody(self) -> bool:

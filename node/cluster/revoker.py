@@ -52,7 +52,7 @@ class Revoker:
         self.expelled = trio.Event()
         """Set when this node itself was revoked."""
         driver.subscribe(lambda _: self.expelled.set(), Expelled)
-        driver.subscribe(self._on_revocation, RevocationMerged)
+        driver.subscribe(self._on_revocation, RevocationMerged, is_core=True)
 
     def load_stored(self) -> list[Revocation]:
         """Load the stored revocations. Those signed by a former operator key are skipped but stay on disk.

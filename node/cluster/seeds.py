@@ -31,6 +31,7 @@ from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
 from shoal.node.cluster.seed_rejections import SeedRejections
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import back_off
@@ -69,8 +70,10 @@ class Seeds:
         on_pause_change: Callable[[], None] = lambda: None,
         was_ready: Callable[[], bool] = lambda: False,
         on_progress: Callable[[], None] = lambda: None,
+        supervisor: Supervisor | None = None,
     ) -> None:
         """`live_addresses` returns the addresses of the other live members. `resolve` defaults to the dialer's."""
+        self._supervisor = supervisor or Supervisor()
         self._dialer = dialer
         self._resolve = resolve or dialer.resolve
         self._live_addresses = live_addresses
@@ -192,6 +195,10 @@ class Seeds:
         self.started.set()
         if is_interactive:  # a person has probably chosen the wrong key file
             self.rejections.ignored -= IN_CLEAR
+        raise JoinRefused(await self._supervisor.supervise(self._join_until_refused, is_interactive))
+
+    async def _join_until_refused(self, is_interactive: bool) -> str:
+        """Return the reasons of the refusals."""
         pause_s = RETRY_FIRST_S
         while True:
             changed = self._changed
@@ -202,7 +209,7 @@ class Seeds:
             is_settled = await self._round() and changed is self._changed
             if self._is_refused_by_all(is_interactive=is_interactive):
                 reasons = [self._refused[seed].reason for seed in self.seeds if seed in self._refused]
-                raise JoinRefused("; ".join(dict.fromkeys(reasons)))
+                return "; ".join(dict.fromkeys(reasons))
             for seed in self.seeds:
                 if seed in self._final - known:
                     _log.error("join permanently rejected: %s", self._refused[seed].reason)

@@ -1,8 +1,9 @@
 """The event bus and its history.
 
 There are two ways to read events. The node's own components `subscribe` a callback, which runs synchronously and must
-be quick. Everything else (HTTP streams, the dashboard, embedding programs) keeps an index and reads the history at its
-own speed, so a slow reader delays nobody and is told when it has fallen too far behind.
+be quick. The supervisor contains its errors. Everything else (HTTP streams, the dashboard, embedding programs) keeps an
+index and reads the history at its own speed, so a slow reader delays nobody and is told when it has fallen too far
+behind.
 
 All kinds share one index, but each has its own ring buffer and its own waiters. A burst of service events therefore
 neither evicts member events nor wakes a reader that only follows members.
@@ -20,6 +21,7 @@ import trio
 
 from shoal.node.events.event import KIND_OF, MEMBERS, USER, AnyChange, ChangeBatch, Event, EventKind, Kinds, UserEvent
 from shoal.node.events.member_times import MemberTimes
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import wall_time
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind
 
@@ -57,12 +59,15 @@ def _size(change: AnyChange) -> int:
 class EventBus:
     """Numbers events, retains the latest, and notifies subscribers. `kinds` defaults to member events everywhere."""
 
-    def __init__(self, first_index: int, clock: Callable[[], float] = trio.current_time) -> None:
+    def __init__(
+        self, first_index: int, clock: Callable[[], float] = trio.current_time, supervisor: Supervisor | None = None
+    ) -> None:
         """`first_index` is the start time in Unix milliseconds, so indexes keep growing across restarts.
 
         `clock` is the engine's clock, which dates member changes.
         """
         self._clock = clock
+        self._supervisor = supervisor or Supervisor()
         self._newest = first_index
         self._rings = {kind: _Ring(first_index, first_index / 1000) for kind in EventKind}
         self._subscribers: defaultdict[ChangeKind, list[Callable[[Change], None]]] = defaultdict(list)
@@ -105,9 +110,9 @@ class EventBus:
             self.member_count += 1
             self.notify_members_changed()
             for handler in self._subscribers[change.kind]:
-                handler(change)
+                self._supervisor.call(handler, change)
         for tap in self.taps:
-            tap(event)
+            self._supervisor.call(tap, event)
         return event
 
     def cut(self, at: float) -> None:

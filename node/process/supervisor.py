@@ -1,12 +1,13 @@
 """Decides which internal errors end a node, and contains the others.
 
-The *core* is the engine, the driver that performs its effects, and the state database. An error there may have left a
-change half applied, which is worse than a restart, so it ends the node. That also holds if a consumer made the call.
+The *core* is the engine, the driver that performs its effects, the state database, and the publisher of this node's
+health. An error there may have left a change half applied, which is worse than a restart, so it ends the node. That
+also holds if a consumer made the call.
 
 Every other part only consumes: history, handlers, metrics, listeners, renewals and so on. All nodes feed these parts
 the same input, so a bug that ended one node would end the whole cluster. Their errors are logged and counted instead:
 
-    guard       a callback; the next subscriber is still called
+    call        a callback; the next subscriber is still called
     contain     a block, such as one request; the code after it still runs
     supervise   a long-running task, which is restarted with backoff
 
@@ -19,7 +20,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, ParamSpec
+from typing import Final, TypeVar, TypeVarTuple
 
 import trio
 
@@ -27,7 +28,8 @@ from shoal.node.process.lifetime import NodeEnded
 from shoal.node.runtime.host import wall_time
 from shoal.protocol.error import lone_error
 
-P = ParamSpec("P")
+T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 RESTART_MIN_S = 0.1
 RESTART_MAX_S = 60.0
@@ -37,16 +39,19 @@ CORE_MODULES: Final = frozenset(
     {
         "shoal.protocol.swim.engine",
         "shoal.node.transport.driver",
+        "shoal.node.services.publisher",
         "shoal.node.storage.state",
         "shoal.node.storage.store",
     }
 )
 """The entry points of the core. An error belongs to the core if its traceback passes through one of them."""
 
+OBSERVED_MAX = 1_000
+
 MESSAGE: Final = "internal error in %s: the node keeps running, but please report this bug"
 
-OBSERVERS: list[Callable[[str, BaseException], None]] = []
-"""Called with the part and the error, for every node of this process. Tests and simulations use this to fail."""
+_observers: dict[int, list[tuple[str, BaseException]]] = {}
+"""The list of each open `fail_on_errors` block."""
 
 _log = logging.getLogger("shoal.node")
 
@@ -74,41 +79,34 @@ class Supervisor:
         self._core_error: BaseException | None = None
         self._has_core_error = trio.Event()
 
-    def guard(self, callback: Callable[P, object]) -> Callable[P, None]:
-        """Return a function that calls `callback` and contains its errors."""
-
-        def guarded(*arguments: P.args, **keywords: P.kwargs) -> None:
-            try:
-                callback(*arguments, **keywords)
-            except Exception as error:
-                self._handle(part_of(callback), error)
-
-        return guarded
-
-    @contextmanager
-    def contain(self, module: str) -> Iterator[None]:
-        """Contain the errors of a block. `module` is the caller's `__name__`. A cancellation passes through."""
+    def call(self, callback: Callable[[*Ts], object], *arguments: *Ts) -> bool:
+        """Call a function, and return whether it succeeded."""
         try:
-            yield
-        except* Exception as group:
-            self._handle(_name_part(module), lone_error(group))
+            callback(*arguments)
+        except Exception as error:
+            self.report(_module_of(callback), error)
+            return False
+        return True
 
-    async def supervise(self, task: Callable[..., Awaitable[object]], *arguments: object) -> None:
+    def contain(self, module: str) -> "_Block":
+        """Return a context manager that contains errors. `module` is the caller's `__name__`."""
+        return _Block(self, module)
+
+    async def supervise(self, task: Callable[[*Ts], Awaitable[T]], *arguments: *Ts) -> T:
         """Run a task until it returns, and restart it after each error."""
         delay_s = RESTART_MIN_S
         while True:
             started_at = trio.current_time()
             with self.contain(_module_of(task)):
-                await task(*arguments)
-                return
+                return await task(*arguments)
             if trio.current_time() - started_at >= RESTART_MAX_S:
                 delay_s = RESTART_MIN_S
             await trio.sleep(delay_s)
             delay_s = min(2 * delay_s, RESTART_MAX_S)
 
-    def start(self, nursery: trio.Nursery, task: Callable[..., Awaitable[object]], *arguments: object) -> None:
+    def start(self, nursery: trio.Nursery, task: Callable[[*Ts], Awaitable[object]], *arguments: *Ts) -> None:
         """Like `nursery.start_soon`, under `supervise`."""
-        nursery.start_soon(self.supervise, task, *arguments, name=task)
+        nursery.start_soon(partial(self.supervise, task, *arguments), name=task)
 
     async def run(self) -> None:
         """Raise the first error of the core that a consumer has run into. This must be one of the node's tasks."""
@@ -116,19 +114,70 @@ class Supervisor:
         assert self._core_error is not None
         raise self._core_error
 
-    def _handle(self, part: str, error: BaseException) -> None:
+    def report(self, module: str, error: BaseException) -> None:
+        """Log and count an error that a module has run into, or end the node if it comes from the core."""
         if isinstance(error, NodeEnded):  # not a bug: the task is about to be canceled
             return
         if _is_in_core(error):
             self._core_error = self._core_error or error
             self._has_core_error.set()
             return
+        part = _name_part(module)
         earlier = self.errors.get(part)
         count = 1 if earlier is None else earlier.count + 1
         self.errors[part] = PartErrors(count, type(error).__name__, wall_time())
         _log.error(MESSAGE, part, exc_info=error)  # `repeat_limit` allows one a minute for each part and type
-        for observer in OBSERVERS:
-            observer(part, error)
+        for observed in _observers.copy().values():  # other threads open and close blocks
+            if len(observed) < OBSERVED_MAX:
+                observed.append((part, error))
+
+
+@dataclass(frozen=True, slots=True)
+class _Block:
+    """Reports and suppresses the errors of a `with` block. A cancellation passes through, also in a group."""
+
+    supervisor: Supervisor
+    module: str
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
+        if isinstance(error, Exception):
+            self.supervisor.report(self.module, lone_error(error))
+            return True
+        if isinstance(error, BaseExceptionGroup):
+            errors, others = error.split(Exception)
+            if errors is not None and others is not None:
+                self.supervisor.report(self.module, lone_error(errors))
+                raise others from None
+        return False
+
+
+class InternalError(AssertionError):
+    """Ends a test or a simulation in which a node has contained an error. That error is its cause."""
+
+
+@contextmanager
+def fail_on_errors() -> Iterator[list[tuple[str, BaseException]]]:
+    """Raise `InternalError` after the block if a node of this process has contained an error in the meantime.
+
+    Yields the list of those errors, with their parts. A test that expects one removes it.
+    """
+    errors: list[tuple[str, BaseException]] = []
+    _observers[id(errors)] = errors
+    try:
+        yield errors
+    except Exception as failure:
+        if errors:  # it is the likely cause
+            part, error = errors[0]
+            failure.add_note(f"A node has contained an error in {part}:\n{''.join(traceback.format_exception(error))}")
+        raise
+    finally:
+        del _observers[id(errors)]
+    if errors:
+        part, error = errors[0]
+        raise InternalError(f"a node has contained an error in {part}: {error!r}") from error
 
 
 def _is_in_core(error: BaseException) -> bool:
@@ -139,11 +188,6 @@ def _is_in_core(error: BaseException) -> bool:
         return False
     frames = traceback.walk_tb(error.__traceback__)
     return any(frame.f_globals.get("__name__") in CORE_MODULES for frame, _ in frames)
-
-
-def part_of(function: Callable[..., object]) -> str:
-    """Return the name of the part to which a function belongs."""
-    return _name_part(_module_of(function))
 
 
 def _module_of(function: Callable[..., object]) -> str:

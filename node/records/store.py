@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Final, Generic, Protocol, TypeVar
 
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.records.ranking import Placement, ring_position
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.error import MalformedMessage
@@ -196,10 +197,12 @@ class PlainStore(RecordStore[bytes, R]):
             record = self.decode(key, value) if value else None
         self.put_copy(owner, key, record)
 
-    def restore(self, rows: Iterable[tuple[bytes, bytes]], save: Save) -> None:
-        """Merge this kind's stored rows, and delete those that are damaged or no longer valid."""
+    def restore(self, rows: Iterable[tuple[bytes, bytes]], save: Save, supervisor: Supervisor) -> None:
+        """Merge this kind's stored rows, and delete those that are damaged or no longer valid. A bug deletes none."""
         for key, value in rows:
-            if self.is_key(key):
+            if not self.is_key(key):
+                continue
+            with supervisor.contain(__name__):
                 with suppress(MalformedMessage):
                     self.merge(key, self.decode(key, value))
                 if key not in self._records:

@@ -52,6 +52,19 @@ def receives(bound: socket, host: str) -> bool:
     return covers(host_of(bound), host, ipv6_only=bool(ipv6_only))
 
 
+class _BorrowedListener(trio.abc.Listener[trio.SocketStream]):
+    """A listener that leaves its socket open, so that its reader can be restarted."""
+
+    def __init__(self, listening: socket) -> None:
+        self._listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
+
+    async def accept(self) -> trio.SocketStream:
+        return await self._listener.accept()
+
+    async def aclose(self) -> None:
+        pass
+
+
 class Endpoint:
     """Non-blocking sockets of one type. They are open inside a `with` block, and closed after it."""
 
@@ -92,14 +105,14 @@ class Endpoint:
     async def serve_streams(
         self, handler: Callable[[trio.SocketStream], Awaitable[None]], handler_nursery: trio.Nursery
     ) -> None:
-        """Like `trio.serve_listeners`, for the connections that are admitted."""
+        """Like `trio.serve_listeners`, for the connections that are admitted. The sockets stay open afterward."""
 
         async def admit(stream: trio.SocketStream) -> None:
             if self.admits(stream.socket.getsockname()[0]):
                 await handler(stream)
 
         async def accept(listening: socket) -> None:
-            listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
+            listener = _BorrowedListener(listening)
             await trio.serve_listeners(admit, [listener], handler_nursery=handler_nursery)
 
         await self.serve(accept)
@@ -155,8 +168,9 @@ class InheritedEndpoint(Endpoint):
         readers: dict[socket, trio.CancelScope] = {}
 
         async def read_added(added: socket, scope: trio.CancelScope) -> None:
-            with added, scope:
+            with scope:
                 await read(added)
+            added.close()
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(super().serve, read)

@@ -4,7 +4,6 @@
 listed, and `changes` reports what changed.
 """
 
-import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
@@ -13,8 +12,10 @@ from typing import Any, TypeVar
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.records.store import PlainStore
 from shoal.node.services.changes import ChangeReporter, OnChange
+from shoal.node.services.decoding import try_decode
 from shoal.node.services.external_collisions import ExternalCollisions
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.external_horizons import Horizons
@@ -34,9 +35,15 @@ from shoal.protocol.catalog.external import (
 )
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.loss import REAPING_PREFIX, Reaping
-from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY, NODE_SCOPE, Manifest, decode_token, external_token
+from shoal.protocol.catalog.manifest import (
+    NODE_MANIFEST_KEY,
+    NODE_SCOPE,
+    UNREADABLE,
+    Manifest,
+    decode_token,
+    external_token,
+)
 from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key, with_default_weights
-from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.facts.vivaldi import Coordinate
@@ -49,8 +56,6 @@ from shoal.protocol.wire.text import fold_name
 
 T = TypeVar("T")
 
-_log = logging.getLogger("shoal.catalog")
-
 
 class Catalog:
     """The services and checks of all nodes. Pass facts to `handle_fact`, and member changes to `nodes`."""
@@ -62,13 +67,15 @@ class Catalog:
         unix_ms: Callable[[], int] = unix_ms,
         *,
         on_change: OnChange | None = None,
+        supervisor: Supervisor | None = None,
     ) -> None:
         """While `run` runs, `on_change` is called for each visible change (`node.services.changes`)."""
+        self._supervisor = supervisor or Supervisor()
         self.listings = Listings(first_index, tracks_changes=on_change is not None)
         self.topics = self.listings.topics
-        self.external = ExternalEntries(Horizons(), self._list_external)
+        self.external = ExternalEntries(Horizons(), self._list_external, self._supervisor)
         self.multi_site = MultiSite()
-        self.nodes = NodeList(membership, self.listings, self.external)
+        self.nodes = NodeList(membership, self.listings, self.external, self._supervisor)
         self.losses = Losses(membership, self.listings)
         self.records: tuple[PlainStore[Any], ...] = (
             self.external.horizons,
@@ -81,11 +88,11 @@ class Catalog:
         self._collisions = ExternalCollisions(self.external, membership, self.datacenters)
         self._membership = membership
         self._unix_ms = unix_ms
-        self._reporter = None if on_change is None else ChangeReporter(self.listings, on_change)
+        self._reporter = None if on_change is None else ChangeReporter(self.listings, on_change, self._supervisor)
 
     def restore_external(self, stored: Mapping[ExternalKey, ExternalEntry]) -> None:
         """List the external entries on disk."""
-        self._collisions.restore(stored)
+        self._collisions.restore(stored, self._supervisor)
 
     async def run(
         self,
@@ -95,8 +102,8 @@ class Catalog:
         """Report changes and perform deferred removals, until canceled. The arguments are for `ChangeReporter.run`."""
         async with trio.open_nursery() as nursery:
             if self._reporter is not None:
-                nursery.start_soon(self._reporter.run, is_readable, wait_for_capacity)
-            await self.removals.run()
+                self._supervisor.start(nursery, self._reporter.run, is_readable, wait_for_capacity)
+            await self._supervisor.supervise(self.removals.run)
 
     @property
     def batch(self) -> AbstractContextManager[None]:
@@ -182,6 +189,19 @@ class Catalog:
 
     # --- facts ----------------------------------------------------------------------------------
 
+    def feed(self, stage: Callable[[FactMerged | FactDropped], None], effect: FactMerged | FactDropped) -> None:
+        """Pass an effect to a stage on the way to `handle_fact`. If that fails, the fact counts as unreadable."""
+        if self._supervisor.call(stage, effect):
+            return
+        fact = effect.fact
+        if fact is None:
+            assert isinstance(effect, FactMerged)
+            self.removals.add(self._removals_of(effect.owner))
+        elif fact.key.startswith(CHECK_PREFIX) and (id := _decode_id(fact.key)):
+            self._put_check(fact.owner, id, None, fact.value, fact.metadata, is_lost=True)
+        else:
+            self._put(fact.owner, fact.key, b"", is_lost=True)
+
     def handle_fact(self, effect: FactMerged | FactDropped) -> None:
         """Apply an effect of the engine."""
         if isinstance(effect, FactMerged):
@@ -210,29 +230,41 @@ class Catalog:
         """
         listings = self.listings
         if key == COORDINATE_KEY:
-            listings.put_coordinate(owner, _decode(value, Coordinate.decode))
+            listings.put_coordinate(owner, self._decode(value, Coordinate.decode))
         elif key == NODE_MANIFEST_KEY:
-            listings.put_manifests(owner, NODE_SCOPE, _decode_manifests(value), is_unknown=is_lost)
+            manifest = self._decode(value, Manifest.decode)
+            is_unknown = is_lost or (manifest is None and bool(value))
+            listings.put_manifests(owner, NODE_SCOPE, (manifest,) if manifest else (), is_unknown=is_unknown)
         elif key.startswith(EXTERNAL_PREFIX):
-            if external := _decode(key, ExternalKey.decode):
+            if external := self._decode(key, ExternalKey.decode):
                 self._put_external(owner, external, value, metadata)
         elif key.startswith(SERVICE_PREFIX) and (id := _decode_id(key)):
-            listings.put_service(owner, id, _decode(value, partial(Service.decode, id)), _decode_manifests(metadata))
+            service = self._decode(value, partial(Service.decode, id))
+            listings.put_service(owner, id, service, self._decode_manifests(metadata))
         elif key.startswith(CHECK_PREFIX) and (id := _decode_id(key)):
-            check = _decode(value, partial(Check.decode, id))
-            listings.put_check(owner, id, check, decode_token(metadata), is_lost=is_lost)
+            self._put_check(owner, id, self._decode(value, partial(Check.decode, id)), value, metadata, is_lost=is_lost)
         elif key.startswith(REAPING_PREFIX):
-            self.losses.put_reaping(owner, key, _decode(value, Reaping.decode), is_lost=is_lost)
+            self.losses.put_reaping(owner, key, self._decode(value, Reaping.decode), is_lost=is_lost)
         else:
             for store in self.records:
                 if store.is_key(key):
                     store.put_fact(owner, key, value)
 
+    def _put_check(
+        self, owner: MemberId, id: str, check: Check | None, value: bytes, metadata: bytes, *, is_lost: bool
+    ) -> None:
+        token = decode_token(metadata)
+        is_unreadable = check is None and bool(value) and token != 0  # a raw value has no token
+        if is_unreadable:
+            self.listings.put_unreadable_check(owner, id)
+        else:
+            self.listings.put_check(owner, id, check, token, is_lost=is_lost)
+
     def _put_external(self, owner: MemberId, key: ExternalKey, value: bytes, metadata: bytes) -> None:
-        entry = _decode(value, ExternalEntry.decode)
+        entry = self._decode(value, ExternalEntry.decode)
         if entry is not None and entry.written_at > self._unix_ms() + AHEAD_MAX_MS:
             entry = None
-        self._collisions.put(owner, key, entry, _decode(metadata, Manifest.decode))
+        self._collisions.put(owner, key, entry, next(iter(self._decode_manifests(metadata)), None))
 
     def _list_external(self, key: ExternalKey) -> None:
         """List the newest entry under a key."""
@@ -245,19 +277,29 @@ class Catalog:
                 node = self.external.node(key)
                 self.nodes.put_external(id, node if node is not None and fold_name(node.name) == key.node else None)
             case Part.SERVICE:
-                service = _decode(body, partial(Service.decode, key.id))
+                service = self._decode(body, partial(Service.decode, key.id))
                 if service is not None:  # older releases store and publish zero weights
                     service = with_default_weights(service)
                 listings.put_service(id, key.id, service, self.external.manifests(key))
             case Part.CHECK:
-                check = _decode(body, partial(Check.decode, key.id))
-                listings.put_check(id, key.id, check, external_token(check), is_lost=False)
+                check = self._decode(body, partial(Check.decode, key.id))
+                if check is None and body:
+                    listings.put_unreadable_check(id, key.id)
+                else:
+                    listings.put_check(id, key.id, check, external_token(check), is_lost=False)
             case Part.COORDINATE:
-                listings.put_coordinate(id, _decode(body, Coordinate.decode))
+                listings.put_coordinate(id, self._decode(body, Coordinate.decode))
         if self.losses:  # the node may stand in for a lost instance
             self.losses.changed.set()
         if id not in self.nodes.external:
             listings.forget_if_empty(id)
+
+    def _decode(self, data: bytes, decode: Callable[[bytes], T]) -> T | None:
+        return try_decode(self._supervisor, data, decode)
+
+    def _decode_manifests(self, metadata: bytes) -> tuple[Manifest, ...]:
+        """Return the manifest of a service. An older release publishes none."""
+        return (self._decode(metadata, Manifest.decode) or UNREADABLE,) if metadata else ()
 
     # --- removals -------------------------------------------------------------------------------
 
@@ -278,7 +320,7 @@ class Catalog:
         yield from (remove(key) for store in self.records for key in store.keys_of(owner))
         facts = self.of(owner)
         yield from (remove(service_key(id)) for id in tuple(facts.services))
-        yield from (remove(check_key(id)) for id in tuple(facts.checks))
+        yield from (remove(check_key(id)) for id in (*facts.checks, *facts.unreadable_checks))
         yield from map(remove, self.losses.keys_of(owner))
         if facts.has_manifest:
             yield remove(NODE_MANIFEST_KEY)
@@ -298,23 +340,9 @@ class Catalog:
             self.listings.forget_if_empty(owner)
 
 
-def _decode(data: bytes, decode: Callable[[bytes], T]) -> T | None:
-    """Return a decoded value, or None if it is empty or malformed."""
-    try:
-        return decode(data) if data else None
-    except MalformedMessage as error:
-        _log.debug("dropped a malformed fact: %s", error)
-        return None
-
-
 def _decode_id(key: bytes) -> str:
     """Return the ID that follows the prefix of a key; empty if it is not UTF-8."""
     try:
         return key[1:].decode()
     except UnicodeDecodeError:
         return ""
-
-
-def _decode_manifests(data: bytes) -> tuple[Manifest, ...]:
-    manifest = _decode(data, Manifest.decode)
-    return () if manifest is None else (manifest,)

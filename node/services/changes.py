@@ -16,6 +16,7 @@ from functools import lru_cache
 import trio
 
 from shoal.node.events.event import CheckChange, EventKind, ServiceChange, ServiceChangeKind
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.services.listings import ListedService, Listings
 from shoal.protocol.catalog.check import is_pending_id
 from shoal.protocol.catalog.listed import ListedCheck
@@ -40,7 +41,8 @@ class ChangeReporter:
     has no checkpoint, it reports a small batch at the end of the block instead.
     """
 
-    def __init__(self, listings: Listings, on_change: OnChange) -> None:
+    def __init__(self, listings: Listings, on_change: OnChange, supervisor: Supervisor) -> None:
+        self._supervisor = supervisor
         self._listings = listings
         self._on_change = on_change
         self._caught_up = trio.Event()
@@ -56,11 +58,13 @@ class ChangeReporter:
         if not backlog:
             return
         is_task_idle = listings.changed.statistics().tasks_waiting > 0
-        if is_task_idle and backlog < LOAD_CHANGES_MIN:
-            for change in pop_changes(listings):
-                self._on_change(change)
-        else:
+        is_reported = is_task_idle and backlog < LOAD_CHANGES_MIN and self._supervisor.call(self._report_all)
+        if not is_reported:
             listings.changed.set()
+
+    def _report_all(self) -> None:
+        for change in pop_changes(self._listings):
+            self._on_change(change)
 
     async def run(self, is_readable: Callable[[], bool], wait_for_capacity: Callable[[], Awaitable[None]]) -> None:
         """Report changes until canceled.
@@ -70,12 +74,15 @@ class ChangeReporter:
             wait_for_capacity: Called between two batches of reports, to let their receivers catch up.
         """
         listings = self._listings
+        if listings.services_before or listings.checks_before or not self._caught_up.is_set():  # after a restart
+            listings.changed.set()
         while True:
             await listings.changed.wait()
             listings.changed = trio.Event()
             backlog = len(listings.services_before) + len(listings.checks_before)
             if backlog >= LOAD_CHANGES_MIN and not is_readable():
-                self._caught_up = trio.Event()
+                if self._caught_up.is_set():
+                    self._caught_up = trio.Event()
                 listings.on_overwrite = self._report_early
                 await self._wait_for_load(is_readable)
             for count, change in enumerate(pop_changes(listings), 1):

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.services.external_entries import ExternalEntries, publication_order
 from shoal.node.services.external_moves import fits_scope, origin_of, plan_copies, plan_tombstones
 from shoal.node.view.datacenters import datacenter_of
@@ -36,16 +37,18 @@ class ExternalCollisions:
         self._membership = membership
         self._datacenters = datacenters
 
-    def restore(self, stored: Mapping[ExternalKey, ExternalEntry]) -> None:
+    def restore(self, stored: Mapping[ExternalKey, ExternalEntry], supervisor: Supervisor) -> None:
         """Merge the entries on disk, and give an origin to those of older releases."""
         origins = {}
         for key, entry in stored.items():
             if key.part is Part.NODE and not key.scope:
-                datacenter = _datacenter_in(entry)
-                origins[key] = entry.origin or (b"" if datacenter is None else make_scope(datacenter))
+                with supervisor.contain(__name__):
+                    datacenter = _datacenter_in(entry)
+                    origins[key] = entry.origin or (b"" if datacenter is None else make_scope(datacenter))
         for key in sorted(stored, key=publication_order):
             entry = stored[key]
-            self._entries.merge(key, replace(entry, origin=entry.origin or origins.get(key.node_key, b"")))
+            origin = entry.origin or origins.get(key.node_key, b"")
+            supervisor.call(self._entries.merge, key, replace(entry, origin=origin))
 
     def put(self, owner: MemberId, key: ExternalKey, entry: ExternalEntry | None, manifest: Manifest | None) -> None:
         """Merge the entry that a member publishes, or record with None that it publishes none."""

@@ -11,22 +11,23 @@ not write the service to disk.
 
 from collections import Counter
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from typing import Final
 
 import trio
 
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.records.ranking import Placement, ring_position
 from shoal.node.records.store import CARRIERS, RecordStore
+from shoal.node.services.decoding import try_decode
 from shoal.node.services.external_horizons import Horizons
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, home_of, make_scope
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
 from shoal.protocol.catalog.parts import published_size
-from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.text import fold_name
 
@@ -42,9 +43,15 @@ MANIFESTS_MAX: Final = 8
 class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
     """The newest entries, indexed by node and by name."""
 
-    def __init__(self, horizons: Horizons, on_listing: Callable[[ExternalKey], None] = lambda _: None) -> None:
+    def __init__(
+        self,
+        horizons: Horizons,
+        on_listing: Callable[[ExternalKey], None] = lambda _: None,
+        supervisor: Supervisor | None = None,
+    ) -> None:
         """`on_listing` is called when the body of an entry has changed, and when a service may have new manifests."""
         super().__init__()
+        self._supervisor = supervisor or Supervisor()
         self.horizons = horizons
         self.registered_count = 0
         self.registered_size = 0
@@ -99,11 +106,12 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
             return True
         if key.part is not Part.CHECK:
             return False
-        try:
-            check = Check.decode(key.id, after.body)
-            return replace(Check.decode(key.id, before.body), output=check.output) == check
-        except MalformedMessage:
-            return False
+        old = self._decode_check(key, before.body)
+        new = self._decode_check(key, after.body)
+        return old is not None and new is not None and replace(old, output=new.output) == new
+
+    def _decode_check(self, key: ExternalKey, body: bytes) -> Check | None:
+        return try_decode(self._supervisor, body, partial(Check.decode, key.id))
 
     def carriers_wanted(self, record: ExternalEntry) -> int:
         """Return 1 for a tombstone, because no lookup fails while a newcomer waits for one."""
@@ -211,15 +219,13 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
     def _update_node(self, key: ExternalKey, body: bytes) -> None:
         named = self._named.setdefault(key.node, {})
         named.pop(key, None)
-        with suppress(MalformedMessage):  # a tombstone
-            named[key] = ExternalNode.decode(body)
+        if (node := try_decode(self._supervisor, body, ExternalNode.decode)) is not None:
+            named[key] = node
         if not named:
             del self._named[key.node]
 
     def _update_digests(self, key: ExternalKey, body: bytes) -> None:
-        check = None
-        with suppress(MalformedMessage):
-            check = Check.decode(key.id, body)
+        check = self._decode_check(key, body)
         node_key = key.node_key
         digests = self._digests.setdefault(node_key, CheckDigests())
         before = digests.put(key.id, check, external_token(check))

@@ -57,6 +57,11 @@ class NodeFacts:
         return not (self.services or self.checks or self.coordinate or self.has_manifest)
 
     @property
+    def unreadable_checks(self) -> Collection[str]:
+        """The IDs of the checks that could not be decoded."""
+        return () if self.completeness is None else self.completeness.unreadable
+
+    @property
     def has_manifest(self) -> bool:
         """Whether it publishes a manifest of its node checks."""
         return self.completeness is not None and self.completeness.has_node_manifest
@@ -208,6 +213,12 @@ class Listings:
         if not is_pending_id(id):
             self._store_check(owner, id, check)
         self._update_pending(owner, self._completeness(owner).put_check(id, check, token, is_lost=is_lost))
+
+    def put_unreadable_check(self, owner: MemberId, id: str) -> None:
+        """Remove a check that could not be decoded. Its instances do not pass until it is replaced or removed."""
+        if not is_pending_id(id):
+            self._store_check(owner, id, None)
+        self._update_pending(owner, self._completeness(owner).put_unreadable(id))
 
     def _completeness(self, owner: MemberId) -> Completeness:
         facts = self.node(owner)

@@ -7,8 +7,9 @@ A member that returns stays failed or unlisted here until its stored facts are k
 instances that it had before its absence would pass for a moment.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.listings import Listings
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
@@ -42,7 +43,9 @@ class ListedMember:
 class NodeList:
     """Keeps the nodes of the listings in step with the member list."""
 
-    def __init__(self, membership: Membership, listings: Listings, entries: ExternalEntries) -> None:
+    def __init__(
+        self, membership: Membership, listings: Listings, entries: ExternalEntries, supervisor: Supervisor
+    ) -> None:
         self.members: dict[MemberId, ListedMember] = {}
         self.external: dict[MemberId, ExternalNode] = {}
         """Includes those that a member hides."""
@@ -51,6 +54,7 @@ class NodeList:
         self._membership = membership
         self._listings = listings
         self._entries = entries
+        self._supervisor = supervisor
         self._by_name: dict[str, dict[MemberId, None]] = {}
         """Listed members by lowercase name."""
         self._external_by_name: dict[str, dict[MemberId, None]] = {}
@@ -85,7 +89,15 @@ class NodeList:
             self.update_member(id)
 
     def update_member(self, subject: MemberId) -> None:
-        """Compare a member with its listing."""
+        """Compare a member with its listing. If a bug prevents that, list it as failed until its next change."""
+        if self._supervisor.call(self._compare, subject):
+            return
+        if (listed := self.members.get(subject)) is not None:
+            self.members[subject] = replace(listed, is_failed=True)
+            self._listings.set_failed(subject, is_failed=True)
+            self._listings.topics.touch_all()
+
+    def _compare(self, subject: MemberId) -> None:
         ids = [subject]
         seen = {subject}
         for id in ids:  # grows: one message can rename several members, whose own events come later

@@ -15,6 +15,7 @@ import trio
 from shoal.node.config.config import Definitions
 from shoal.node.process.log import log_event
 from shoal.node.process.periodic import sleep_until_due
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import wall_time
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult
@@ -72,7 +73,9 @@ class ServiceRegistry:
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
         on_edit: Callable[[Edit], None] = lambda _: None,
         retire_lost: Callable[[str], Awaitable[bool]] | None = None,
+        supervisor: Supervisor | None = None,
     ) -> None:
+        self._supervisor = supervisor or Supervisor()
         self.scripts_enabled = scripts_enabled
         self.result_count = 0
         """How often the status or output of a check has changed."""
@@ -91,7 +94,7 @@ class ServiceRegistry:
         self._has_published = False
         self._ttls = Timers()
         self._states = CheckStates(store, unix_time)
-        self._runner = CheckRunner(self._handle_result, rng, perform, aliases)
+        self._runner = CheckRunner(self._handle_result, rng, perform, aliases, self._supervisor)
         self._lock = trio.Lock()
 
     # --- reading --------------------------------------------------------------------------------
@@ -388,8 +391,9 @@ class ServiceRegistry:
         if not self._has_published:
             self.publish_all()
         async with trio.open_nursery() as nursery:
-            for task in (self._runner.run, self._states.run, self._publisher.run, self._expire_ttls, self._reap):
-                nursery.start_soon(task)
+            nursery.start_soon(self._publisher.run)
+            for task in (self._runner.run, self._states.run, self._expire_ttls, self._reap):
+                self._supervisor.start(nursery, task)
 
     async def run_final_checks(self) -> None:
         """Run the checks once more before the node stops, and give any new status time to reach the members.
@@ -413,9 +417,9 @@ class ServiceRegistry:
     async def _expire_ttls(self) -> None:
         while True:
             local = self._inventory.checks[await self._ttls.next_due()]
-            self._states.expire(local.check.id)
             output = f"TTL expired (last output before timeout follows): {local.last_output}"
             self._set_state(local, CheckStatus.CRITICAL, output if local.last_output else "TTL expired")
+            self._states.expire(local.check.id)
 
     def _set_state(self, local: LocalCheck, status: CheckStatus, output: str) -> None:
         """Apply a result: a run, a report or the expiry of a TTL."""

@@ -45,10 +45,10 @@ class RemovalQueue:
         """Work through the backlog until canceled."""
         while True:
             await self._is_used.wait()
-            self._is_used = trio.Event()
-            while self._left < REMOVALS_PER_ITERATION:
+            while self._left < REMOVALS_PER_ITERATION or self.backlog:
                 self.start_iteration()
                 await trio.lowlevel.checkpoint()
+            self._is_used = trio.Event()
 
     def _perform(self, count_max: int) -> int:
         count = 0

@@ -17,6 +17,9 @@ class Timers:
         self._heap: list[tuple[float, str]] = []
         self._earlier = trio.Event()
 
+    def __contains__(self, name: str) -> bool:
+        return name in self._armed
+
     def arm(self, name: str, at: float) -> None:
         """Set the deadline for a name, replacing any previous one."""
         self._armed[name] = at

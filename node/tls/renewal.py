@@ -105,10 +105,10 @@ class Renewal:
         self._identity = identity
         self._engine = driver.engine
         self._messaging = messaging
-        self._events = events
         self._rng = new_rng()
         self._has_new_signer = trio.Event()
         self._use(self._load() or self._store(self._first_certificate()))
+        events.subscribe(self._on_member_event, ChangeKind.JOIN, ChangeKind.RESTART, ChangeKind.UPDATE)
 
     def cover(self, listeners: Iterable[Address], offered_host: str) -> None:
         """Ask for the listeners' IP addresses too. It is a failure only if `offered_host` is not granted."""
@@ -233,7 +233,6 @@ class Renewal:
 
     async def run(self) -> None:
         """Renew the certificate whenever it is due, until canceled."""
-        self._events.subscribe(self._on_member_event, ChangeKind.JOIN, ChangeKind.RESTART, ChangeKind.UPDATE)
         while True:
             if self.is_due:
                 await self._renew_until_done()

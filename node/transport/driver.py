@@ -81,20 +81,25 @@ class Driver:
         self.clock = trio.lowlevel.current_clock().current_time
         """Trio's clock, bound directly because even an idle node reads it about ten times a second."""
         self.keys = KeyUpdater(engine, keyring, verifier.open_statement, verifier.operator_id)
-        self._handlers: dict[type, list[Callable[[Any], None]]] = {}
+        self._handlers: dict[type, list[tuple[Callable[[Any], None], bool]]] = {}
         self._membership = engine.membership
         self._reported_generation = engine.membership.generation
         self._timer_scope: trio.CancelScope | None = None
         self.may_wake_tasks = False
         """Set by any effect other than `Send`, since its handlers may have made a task runnable."""
-        self.subscribe(lambda effect: cipher.restart(effect.incarnation), StartRaised)
+        self.subscribe(lambda effect: cipher.restart(effect.incarnation), StartRaised, is_core=True)
         self.names = PeerNames(engine.context, verifier.operator_id)
         self.subscribe(self.names.handle_changed, Changed)
 
-    def subscribe(self, handler: Callable[[Any], None], *types: type[Effect | MembersChanged | Rejected]) -> None:
-        """Call `handler` with every effect of the given types. Handlers run in order of subscription."""
+    def subscribe(
+        self, handler: Callable[[Any], None], *types: type[Effect | MembersChanged | Rejected], is_core: bool = False
+    ) -> None:
+        """Call `handler` with every effect of the given types. Handlers run in order of subscription.
+
+        The supervisor contains a handler's errors, unless `is_core` says that the node is unsound without its work.
+        """
         for kind in types:
-            self._handlers.setdefault(kind, []).append(handler)
+            self._handlers.setdefault(kind, []).append((handler, is_core))
 
     @property
     def now(self) -> float:
@@ -129,8 +134,11 @@ class Driver:
         self._dispatch(Rejected(reason))
 
     def _dispatch(self, effect: Effect | MembersChanged | Rejected) -> None:
-        for handler in self._handlers.get(type(effect), ()):
-            handler(effect)
+        for handler, is_core in self._handlers.get(type(effect), ()):
+            if is_core:
+                handler(effect)
+            else:
+                self.supervisor.call(handler, effect)
 
     def publish(
         self, key: bytes, value: bytes | None, metadata: bytes = b"", priority: Priority = Priority.CHANGE
@@ -224,7 +232,7 @@ class Driver:
         """Serve the due timers. After a stall, drain the socket first, so that queued acks do not count as lost."""
         now = self.clock()
         late_s = now - self.next_deadline
-        self.lateness.add(max(late_s, 0.0))
+        self.supervisor.call(self.lateness.add, max(late_s, 0.0))
         if late_s > LATE_S:
             if late_s > VERY_LATE_S:
                 self._very_late_at.append(now)

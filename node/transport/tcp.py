@@ -92,10 +92,10 @@ class StreamServer:
         """Of streams that ended."""
         self.sync_sizes = Distribution(SYNC_BUCKETS)
         """Bytes sent and received in each sync that this node started."""
-        driver.subscribe(self._dial, Dial)
-        driver.subscribe(self._on_verdict, StreamVerdict)
-        driver.subscribe(self._on_send, StreamSend)
-        driver.subscribe(self._on_close, StreamClose)
+        driver.subscribe(self._dial, Dial, is_core=True)
+        driver.subscribe(self._on_verdict, StreamVerdict, is_core=True)
+        driver.subscribe(self._on_send, StreamSend, is_core=True)
+        driver.subscribe(self._on_close, StreamClose, is_core=True)
 
     def _on_verdict(self, effect: StreamVerdict) -> None:
         if connection := self._connections.get(effect.stream):
@@ -243,30 +243,36 @@ class StreamServer:
         self._connections[number] = connection
         try:
             connection.scope.deadline = trio.current_time() + STREAM_LONGEST_S
-            with connection.scope as scope:
-                try:
-                    await self._open(connection, dialled)
-                    self.handshakes["ok"] += 1
-                    if (holder := connection.token_holder) is not None:
-                        await connection.hand_over(await self._redeem(holder))
-                        raise ConnectionEnded("the peer presented a join token")
-                    if connection.is_watch:
-                        self._slots.close(number)
-                        scope.deadline = math.inf
-                    await connection.run()
-                except ConnectionEnded as ended:
-                    if not connection.established and (dialled or connection.has_peer_spoken):
-                        self.handshakes["failed" if ended.refusal is None else ended.refusal.value] += 1
-                    if not self._record_refusal(dialled, ended):
-                        self._log_if_revoked(ended, connection)
-                    self._report_closed(number, ended.refusal, str(ended), ended.is_self)
-            if scope.cancelled_caught:
-                self._report_closed(number, None, "the stream timed out")
+            with self._driver.supervisor.contain(__name__):
+                with connection.scope:
+                    await self._serve(number, connection, dialled)
+                if connection.scope.cancelled_caught:
+                    self._report_closed(number, None, "the stream timed out")
+                return
+            self._report_closed(number, None, "an internal error occurred")
         finally:
             self._connections.pop(number, None)
             self._count_bytes(connection, dialled)
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
+
+    async def _serve(self, number: int, connection: StreamConnection, dialled: Dial | None) -> None:
+        try:
+            await self._open(connection, dialled)
+            self.handshakes["ok"] += 1
+            if (holder := connection.token_holder) is not None:
+                await connection.hand_over(await self._redeem(holder))
+                raise ConnectionEnded("the peer presented a join token")
+            if connection.is_watch:
+                self._slots.close(number)
+                connection.scope.deadline = math.inf
+            await connection.run()
+        except ConnectionEnded as ended:
+            if not connection.established and (dialled or connection.has_peer_spoken):
+                self.handshakes["failed" if ended.refusal is None else ended.refusal.value] += 1
+            if not self._record_refusal(dialled, ended):
+                self._log_if_revoked(ended, connection)
+            self._report_closed(number, ended.refusal, str(ended), ended.is_self)
 
     async def _open(self, connection: StreamConnection, dialled: Dial | None) -> None:
         """Perform the handshake. Even one that fails may reveal an address conflict."""

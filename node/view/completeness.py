@@ -89,15 +89,15 @@ class Completeness:
         self._reported_trust = self._trust
         self._changed = trio.Event()
         self._timer = trio.CancelScope()
-        driver.subscribe(self._on_changed, Changed)
-        driver.subscribe(self._on_members_changed, MembersChanged)
-        driver.subscribe(lambda effect: self.handle_synced(effect.peer), Synced)
-        driver.subscribe(self._on_dial, Dial)
-        driver.subscribe(self._on_join_ended, JoinEnded)
+        driver.subscribe(self._on_changed, Changed, is_core=True)
+        driver.subscribe(self._on_members_changed, MembersChanged, is_core=True)
+        driver.subscribe(lambda effect: self.handle_synced(effect.peer), Synced, is_core=True)
+        driver.subscribe(self._on_dial, Dial, is_core=True)
+        driver.subscribe(self._on_join_ended, JoinEnded, is_core=True)
         driver.subscribe(self._on_fact, FactMerged)
-        driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsMissing)
-        driver.subscribe(lambda _: self._counts.recount(), Refuted)
-        driver.subscribe(self._on_revocation, RevocationMerged)
+        driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsMissing, is_core=True)
+        driver.subscribe(lambda _: self._counts.recount(), Refuted, is_core=True)
+        driver.subscribe(self._on_revocation, RevocationMerged, is_core=True)
 
     @property
     def is_readable(self) -> bool:

@@ -63,7 +63,7 @@ class MemberList:
         self._respond_by = self._save_at = self._expire_at = inf
         self._remote_respond_by = -inf
         """Replaces `_respond_by` for the members of other datacenters, if it is later."""
-        driver.subscribe(self._on_revocation, RevocationMerged)
+        driver.subscribe(self._on_revocation, RevocationMerged, is_core=True)
 
     # --- queries --------------------------------------------------------------------------------
 

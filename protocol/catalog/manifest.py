@@ -65,6 +65,10 @@ class Manifest:
         )
 
 
+UNREADABLE: Final = Manifest(-1, CheckStatus.CRITICAL)
+"""Stands in for a manifest that could not be decoded. No checks match it."""
+
+
 class _Summary(NamedTuple):
     scope: str
     token: int
@@ -169,6 +173,7 @@ class Completeness:
         event                                        status
         the service is new here                      critical
         a check is dropped without a tombstone       critical
+        a check of the node could not be decoded     critical
         a check is removed or registered again       the status that the check had
         another manifest arrives                     the status in the manifest
 
@@ -176,7 +181,7 @@ class Completeness:
     checks are replaced. Completeness depends only on the facts, so nodes with the same facts agree on it.
     """
 
-    __slots__ = ("_digests", "_is_external", "_manifests", "_pending")
+    __slots__ = ("_digests", "_is_external", "_manifests", "_pending", "unreadable")
 
     def __init__(self, *, is_external: bool) -> None:
         self._is_external = is_external
@@ -184,6 +189,8 @@ class Completeness:
         self._manifests: dict[str, tuple[Manifest, ...]] = {}
         """By scope. An external service has one from each member that holds it, and matching any is enough."""
         self._pending: dict[str, CheckStatus] = {}
+        self.unreadable: dict[str, None] = {}
+        """The IDs of the checks that could not be decoded. Each may belong to any incomplete scope."""
 
     @property
     def has_node_manifest(self) -> bool:
@@ -196,6 +203,9 @@ class Completeness:
 
     def put_check(self, id: str, check: Check | None, token: int, *, is_lost: bool) -> list[str]:
         """Add, replace or (with None) remove a check; `is_lost` means that no tombstone removed it."""
+        if id in self.unreadable:
+            del self.unreadable[id]
+            return self.put_check(id, check, token, is_lost=is_lost) + self._evaluate(self._compare_pending())
         failing_before = self._digests.failing
         before = self._digests.put(id, check, token)
 
@@ -227,6 +237,12 @@ class Completeness:
             risks = {scope: worst((shared, risks.get(scope, CheckStatus.PASSING))) for scope in self._manifests}
         return self._evaluate(node_risk | risks)
 
+    def put_unreadable(self, id: str) -> list[str]:
+        """Remove a check whose new version could not be decoded, and which may therefore be failing."""
+        self._digests.put(id, None)
+        self.unreadable[id] = None
+        return self._evaluate(dict.fromkeys(self._manifests, CheckStatus.CRITICAL))
+
     def put_manifests(self, scope: str, manifests: tuple[Manifest, ...], *, is_unknown: bool) -> list[str]:
         """Set the manifests of a scope; `is_unknown` means that the service is new, or the node's manifest was lost."""
         before = self._manifests.pop(scope, ())
@@ -237,12 +253,16 @@ class Completeness:
             return self._evaluate(dict.fromkeys(scopes, CheckStatus.CRITICAL))
         return self._evaluate({scope: worst(manifest.status for manifest in manifests if manifest not in before)})
 
+    def _compare_pending(self) -> dict[str, CheckStatus]:
+        """Return the risks that only compare the incomplete scopes again."""
+        return dict.fromkeys(self._pending, CheckStatus.PASSING)
+
     def _evaluate(self, risks: dict[str, CheckStatus]) -> list[str]:
         """Compare scopes with their manifests; those that are incomplete become at least as bad as their risk."""
         if NODE_SCOPE in risks:
             self._update(NODE_SCOPE, risks[NODE_SCOPE])
             if NODE_SCOPE not in self._pending:  # services may have been waiting for it
-                risks = dict.fromkeys(self._pending, CheckStatus.PASSING) | risks
+                risks = self._compare_pending() | risks
         for scope, risk in risks.items():
             self._update(scope, risk)
         return list(risks)
@@ -251,6 +271,8 @@ class Completeness:
         manifests = self._manifests.get(scope)
         if manifests is None or self._matches_any(scope, manifests):
             self._pending.pop(scope, None)
+        elif self.unreadable:
+            self._pending[scope] = CheckStatus.CRITICAL
         else:
             self._pending[scope] = worst((self.pending_status(scope), risk))
 
@@ -261,8 +283,8 @@ class Completeness:
         return False
 
     def _matches(self, scope: str, manifest: Manifest) -> bool:
-        if self._is_external:
-            return manifest.digest == self._digests.external_digest(scope)
+        if self._is_external:  # this node derives one of the manifests itself, from the checks that it could decode
+            return not self.unreadable and manifest.digest == self._digests.external_digest(scope)
         if manifest.digest != self._digests.digest(scope):
             return False
         if scope == NODE_SCOPE:

@@ -180,6 +180,7 @@ async def open_listeners(
             uses_hypercorn=config.http_server == "hypercorn",
             shares_port=ports.count(address.port) > 1,
             inherited=inherited.endpoints.get((address, SOCK_STREAM)),
+            supervisor=facade.supervisor,
         )
         bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
         for one in each_address(bound):
@@ -195,7 +196,8 @@ async def open_listeners(
     offered_host = await offer_metrics(facade, config, facade.http, consul_http)
 
     if isinstance(tls, AutomaticTls):
-        nursery.start_soon(tls.run, (*each_address(facade.http), *each_address(consul_http)), offered_host, shutdown)
+        addresses = (*each_address(facade.http), *each_address(consul_http))
+        facade.supervisor.start(nursery, tls.run, addresses, offered_host, shutdown)
 
     load_apps = partial(_load_apps, facade, config, http_app, consul_app)
     url = _describe_url(config, facade.http or consul_http)

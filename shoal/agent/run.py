@@ -132,7 +132,7 @@ class _Agent:
                     replay_hangup()
                     self._start_seeds(nursery)
                     nursery.start_soon(self._become_ready)
-                    nursery.start_soon(self._ping_watchdog)
+                    node.supervisor.start(nursery, self._ping_watchdog)
                     await node.ending.wait()
                     self._notifier.stopping()
                     await handlers.stop_scripts()  # first, because a script may call the agent
@@ -182,7 +182,7 @@ class _Agent:
             )
             urls |= _describe_listener("dns", dns)
         if self._inherited.unused:
-            nursery.start_soon(self._inherited.reject_unused, self._shutdown)
+            self._node.supervisor.start(nursery, self._inherited.reject_unused, self._shutdown)
         return urls
 
     def _explain_inherited(self, error: str) -> str:
@@ -288,5 +288,6 @@ class _Agent:
         self._node.ending.set()
 
     async def _reload(self) -> None:
-        with requested_via("SIGHUP"), suppress(InvalidRequest):  # already logged
+        # The reloader has already logged an invalid configuration.
+        with self._node.supervisor.contain(__name__), requested_via("SIGHUP"), suppress(InvalidRequest):
             await self._reloader.reload()

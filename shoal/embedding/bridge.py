@@ -135,8 +135,8 @@ class Bridge(ABC):
         self.view.start(node.facade)
         self._node = node
         self._nursery = nursery
-        nursery.start_soon(self.view.follow_members, node.facade)
-        nursery.start_soon(self.view.follow_catalog, node.facade)
+        node.supervisor.start(nursery, self.view.follow_members, node.facade)
+        node.supervisor.start(nursery, self.view.follow_catalog, node.facade)
         self._started.set_result(None)
 
     def _end(self) -> None:

@@ -455,8 +455,8 @@ class Node(BaseNode):
             self._view = MembersView()
             self._view.start(self.facade)
             self._lifetime.on_close(self._view.end)
-            self._nursery.start_soon(self._view.follow_members, self.facade)
-            self._nursery.start_soon(self._view.follow_catalog, self.facade)
+            self.supervisor.start(self._nursery, self._view.follow_members, self.facade)
+            self.supervisor.start(self._nursery, self._view.follow_catalog, self.facade)
         self._view.catch_up(self.facade)  # so that a new reader gets no earlier change
         return self._view
 

@@ -44,8 +44,9 @@ class Messenger:
     def start(self, engine: EngineThread) -> None:
         """Pass incoming messages and broadcasts to the readers of `events()` from now on."""
         self._engine = engine
-        engine.start_soon(self._receive, engine.facade.messaging.messages())
-        engine.start_soon(self._receive, engine.facade.messaging.subscribe(BROADCAST_NAME))
+        supervise = engine.facade.supervisor.supervise
+        engine.start_soon(supervise, self._receive, engine.facade.messaging.messages())
+        engine.start_soon(supervise, self._receive, engine.facade.messaging.subscribe(BROADCAST_NAME))
 
     async def send(self, member: Member | str, data: bytes) -> None:
         """Queue a direct message."""
@@ -53,7 +54,7 @@ class Messenger:
         id = self._find_recipient(member)
         if id not in self._queues:
             self._queues[id], queued = trio.open_memory_channel[bytes](QUEUED_MAX)
-            self._engine.start_soon(self._drain, id, queued)
+            self._engine.start_soon(self._engine.facade.supervisor.supervise, self._drain, id, queued)
         try:
             self._queues[id].send_nowait(payload)  # no checkpoint, or `_drain` could find the queue empty and end
         except trio.WouldBlock:

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 import trio
 
 from shoal.node.clock import unix_ms
+from shoal.node.process.supervisor import fail_on_errors
 from shoal.node.runtime.host import running_on
 from shoal.node.storage.file import write_new_file
 from shoal.protocol.swim.keys.key_file import encode_key_file
@@ -43,6 +44,8 @@ class Cluster:
     ) -> None:
         self.links = network.links
         self.machines: list[Machine] = []
+        self.contained_errors: list[tuple[str, BaseException]] = []
+        """The errors that nodes have contained, with their parts. Any that the script leaves here fail the run."""
         self.key_file = key_file = directory / "cluster.key"
         write_new_file(key_file, encode_key_file(Keyring.generate(unix_ms(), rng.randbytes)), 0o600)
         self._settings = {"key_file": key_file, **settings}
@@ -103,9 +106,13 @@ class Cluster:
 def simulate(
     script: Callable[[Cluster], Awaitable[T]], nodes: int = 0, *, seed: int = 1, profile: str = "lan", **settings: Any
 ) -> T:
-    """Run a script on a converged cluster, and return its result. `settings` are arguments of every node's `Config`."""
+    """Run a script on a converged cluster, and return its result. `settings` are arguments of every node's `Config`.
 
-    async def main(directory: Path) -> T:
+    Raises:
+        InternalError: a node has contained an error, and the script has left it in `cluster.contained_errors`.
+    """
+
+    async def main(directory: Path, errors: list[tuple[str, BaseException]]) -> T:
         rng = Random(seed)
         network = Network(Random(rng.getrandbits(64)), LATENCY_S[profile])
         # The script has a host too, so that its direct calls on a node see the virtual wall clock.
@@ -113,6 +120,7 @@ def simulate(
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(network.run)
                 cluster = Cluster(network, nursery, directory, rng, {"profile": profile, **settings})
+                cluster.contained_errors = errors
                 try:
                     for _ in range(nodes):
                         await cluster.add()
@@ -124,8 +132,9 @@ def simulate(
                 nursery.cancel_scope.cancel()
         return result
 
-    with TemporaryDirectory(prefix="shoal-", dir=RAM_DISK if _has_ram_disk() else None) as directory:
-        return run_virtually(partial(main, Path(directory)), seed)
+    parent = RAM_DISK if _has_ram_disk() else None
+    with TemporaryDirectory(prefix="shoal-", dir=parent) as directory, fail_on_errors() as errors:
+        return run_virtually(partial(main, Path(directory), errors), seed)
 
 
 def _has_ram_disk() -> bool:

@@ -18,6 +18,7 @@ from typing import IO, Any
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.client.response import Response
+from shoal.node.process.supervisor import MESSAGE
 from shoal.simulations.processes.agent_log import AgentLog
 from shoal.simulations.processes.child import child_environ, start_activated
 from shoal.simulations.processes.port_block import free_address
@@ -183,6 +184,13 @@ class AgentProcess(ChildAgent):
     def logged(self, event: str, **fields: object) -> list[LogEntry]:
         """Return the log entries since the last start that match an event and the given fields."""
         return [entry for entry in self.log() if entry.get("event") == event and fields.items() <= entry.items()]
+
+    def contained_errors(self) -> list[LogEntry]:
+        """Return the log entries of the internal errors that it has contained, across all restarts."""
+        marker = MESSAGE.partition("%s")[2]
+        if not self.log_path.exists() or marker.encode() not in self.log_path.read_bytes():  # parsing takes longer
+            return []
+        return [entry for entry in self.history() if marker in str(entry.get("message"))]
 
     def messages(self) -> str:
         """Return the log messages, one per line."""

@@ -30,6 +30,8 @@ class Cluster:
     """Agents created by `other`. They are stopped with the cluster, but are not expected to be members."""
     is_forked: bool = CAN_FORK
     """Whether new agents are forked. Benchmarks set this to False."""
+    expects_errors: bool = False
+    """Whether the agents may contain internal errors, because a test has planted some."""
 
     def __post_init__(self) -> None:
         """Create the key file."""
@@ -137,12 +139,19 @@ class Cluster:
                 raise ExpectationFailed(f"{agent.name} ended: {agent.last_words()}")
 
     def take_down(self) -> None:
-        """Kill the agents that are still running."""
+        """Kill the agents that are still running.
+
+        Raises:
+            ExpectationFailed: an agent has contained an internal error.
+        """
         agents = (*self.agents, *self.others)
         for agent in agents:  # all at once, or the survivors would spend the cores on detecting each exit
             agent.send_signal(signal.SIGKILL)
         for agent in agents:
             agent.kill()
+        for agent in agents:
+            if not self.expects_errors and (errors := agent.contained_errors()):
+                raise ExpectationFailed(f"{agent.name}: {errors[0]['message']}\n{errors[0].get('exception', '')}")
 
 
 @contextmanager

@@ -24,6 +24,7 @@ from shoal.api.http.server.connection_limit import ConnectionLimit
 from shoal.api.http.server.malformed import VERSION, describe
 from shoal.api.http.server.transport import Disconnected, Transport
 from shoal.api.http.server.wire import encode_head, escape_target, http_date, make_scope, reason_of, wire_headers
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.http_parser import h11, make_server_parser
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
 from shoal.protocol.bounded import put_bounded
@@ -101,6 +102,7 @@ class Listener:
     state: dict[str, Any]
     """The `state` of every ASGI scope."""
     limit: ConnectionLimit
+    supervisor: Supervisor
     heads: dict[tuple[str, bytes], _CachedHead] = field(default_factory=dict)
     """The head cache, oldest first. A key includes the local IP address, which some responses show."""
 
@@ -283,10 +285,11 @@ class Connection:
         scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
         scope["extensions"][REPLAY] = replays.append
         scope["extensions"][CLIENT_STATE] = lambda: self.client_state
-        try:
+        has_returned = False
+        with listener.supervisor.contain(__name__):
             await listener.app(scope, exchange.receive, exchange.send)
-        except Exception:
-            _log.exception("HTTP request failed: %s", request.target[:80].decode("ascii"))
+            has_returned = True
+        if not has_returned:
             return await exchange.fail(_text(500, INTERNAL_ERROR))
         if exchange.body_error is not None:
             return await exchange.fail(_text(*describe(exchange.body_error, request.target, HEAD_SIZE_MAX)))

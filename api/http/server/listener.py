@@ -2,9 +2,10 @@
 
 import ssl
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.sockets import describe_bind_error, listen_tcp, tls_context
 from shoal.protocol.address import Address, is_loopback
@@ -38,6 +39,7 @@ class ListenConfig:
     """Whether another listener has the same port number, in which case `::` leaves IPv4 to it."""
     inherited: Endpoint | None = None
     """The sockets that a service manager has opened for `address`."""
+    supervisor: Supervisor = field(default_factory=Supervisor)
 
 
 def load_tls(

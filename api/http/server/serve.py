@@ -47,11 +47,11 @@ async def serve(
     server = _Server(app, config)
     with listen(config) as endpoint:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(server.limit.close_idle)
+            config.supervisor.start(nursery, server.limit.close_idle)
             task_status.started(endpoint.address)
             try:
                 async with cancel_when(shutdown.wait):
-                    await endpoint.serve(partial(server.accept, endpoint, nursery))
+                    await config.supervisor.supervise(endpoint.serve, partial(server.accept, endpoint, nursery))
                 endpoint.close()
                 await server.finish()
             finally:
@@ -75,7 +75,7 @@ class _Server:
         else:
             self.limit = ConnectionLimit(allowed_connections(config.connections_max))
         scheme = "http" if config.tls is None else "https"
-        self._listener = Listener(app, scheme, {CLOSING: self._closing}, self.limit)
+        self._listener = Listener(app, scheme, {CLOSING: self._closing}, self.limit, config.supervisor)
 
     async def accept(self, endpoint: Endpoint, nursery: trio.Nursery, listener: socket) -> None:
         """Accept connections on one of an endpoint's sockets until canceled, and serve them in `nursery`."""
@@ -99,9 +99,13 @@ class _Server:
             if transport is None:
                 accepted.close()
                 return
-            nursery.start_soon(self._connection_type(transport, self._listener, client, server).run)
+            nursery.start_soon(self._serve, self._connection_type(transport, self._listener, client, server))
         except OSError:  # the client has disconnected already
             accepted.close()
+
+    async def _serve(self, connection: "Connection | HypercornConnection") -> None:
+        with self._listener.supervisor.contain(__name__):
+            await connection.run()
 
     def _open_transport(self, accepted: socket, client_host: str) -> Transport | None:
         """Return the transport that a client gets, or None if it is refused."""

@@ -17,6 +17,7 @@ from random import Random
 import trio
 
 from shoal.node.process.log import log_event
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import current_host
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult, critical
@@ -29,6 +30,8 @@ NETWORK_RUNS_MAX = 128
 PROGRAM_RUNS_MAX = 32
 
 Perform = Callable[[CheckDefinition], Awaitable[CheckResult]]
+
+INTERNAL_ERROR = critical("the check could not be run because of an internal error: see the agent's log")
 
 _log = logging.getLogger("shoal.check")
 
@@ -44,12 +47,8 @@ async def perform(definition: CheckDefinition) -> CheckResult:
             return critical("failed by the simulation")
         return CheckResult(CheckStatus.PASSING, "not run, because this machine is simulated")
     kind = definition.kind.value
-    try:
-        check: Perform = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
-        return await check(definition)
-    except Exception as error:  # no response from a service may crash the node
-        _log.exception("check %s could not be run", ascii(definition.id))
-        return critical(f"the check could not be run: {type(error).__name__}")
+    check: Perform = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
+    return await check(definition)
 
 
 @dataclass(slots=True)
@@ -86,7 +85,9 @@ class CheckRunner:
         rng: Random,
         perform: Perform = perform,
         aliases: Aliases | None = None,
+        supervisor: Supervisor | None = None,
     ) -> None:
+        self._supervisor = supervisor or Supervisor()
         self.aliases = aliases
         """Without it, alias checks keep their status."""
         self._report = report
@@ -149,7 +150,11 @@ class CheckRunner:
             job.scope.cancel()
 
     async def run(self) -> None:
-        """Run checks until canceled."""
+        """Run checks until canceled. After a restart, the checks that were interrupted are due at once."""
+        for id, job in self._jobs.items():
+            if id not in job.queue:
+                job.scope = trio.CancelScope()
+                job.queue.arm(id, trio.current_time())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._serve, self._network_queue, NETWORK_RUNS_MAX, nursery)
             nursery.start_soon(self._serve, self._program_queue, PROGRAM_RUNS_MAX, nursery)
@@ -165,7 +170,8 @@ class CheckRunner:
     async def _run_once(self, job: _Job, slots: trio.Semaphore) -> None:
         id = job.definition.id
         if not job.scope.cancel_called:
-            with job.scope:
+            result = INTERNAL_ERROR
+            with job.scope, self._supervisor.contain(__name__):
                 result = await self._perform(job.definition)
         slots.release()
         if not job.scope.cancel_called:
@@ -182,6 +188,13 @@ class CheckRunner:
             if not job.scope.cancel_called:
                 self._report(job.definition.id, result)
 
+        async def follow(aliases: Aliases) -> None:
+            try:
+                await aliases.follow(job.definition, report)
+            except* Exception:
+                report(INTERNAL_ERROR)
+                raise
+
         if self.aliases is not None:
             with job.scope:
-                await self.aliases.follow(job.definition, report)
+                await self._supervisor.supervise(follow, self.aliases)

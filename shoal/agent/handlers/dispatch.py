@@ -10,7 +10,7 @@ the node's user events, calls `finish_webhooks`, and cancels the tasks, which sa
 
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -61,6 +61,7 @@ class Dispatcher:
         With `from_start`, handlers also get this node's own join, and all events since the process started.
         """
         self._facade = facade
+        self._supervisor = facade.supervisor
         self._nursery = nursery
         self._is_listening = is_listening
         self._handlers: dict[str, _Handler] = {}
@@ -71,10 +72,10 @@ class Dispatcher:
         self._script_feed = MemberFeed(facade, from_start=from_start)
         self._webhook_feed = MemberFeed(facade, coalesce=False, from_start=from_start)
         self._index = facade.events.floor(EventKind.USER) if from_start else facade.events.last_index(USER | CATALOG)
-        nursery.start_soon(self._follow_members, self._script_feed)
-        nursery.start_soon(self._follow_members, self._webhook_feed)
-        nursery.start_soon(self._follow_bus)
-        nursery.start_soon(self._keep_backlog)
+        self._supervisor.start(nursery, self._follow_members, self._script_feed)
+        self._supervisor.start(nursery, self._follow_members, self._webhook_feed)
+        self._supervisor.start(nursery, self._follow_bus)
+        self._supervisor.start(nursery, self._keep_backlog)
         facade.messaging.events.journal = self
 
     # --- configuration --------------------------------------------------------------------------
@@ -112,7 +113,7 @@ class Dispatcher:
         responds_to_queries = spec.script and spec.selector.names("query")
         if responds_to_queries and handler.responder is None:
             handler.responder = self._facade.messaging.respond()
-            self._nursery.start_soon(self._follow_queries, handler, handler.responder)
+            self._supervisor.start(self._nursery, self._follow_queries, handler, handler.responder)
 
     def _start(self, spec: HandlerSpec) -> _Handler:
         sink: Sink
@@ -144,7 +145,7 @@ class Dispatcher:
             await self._is_restored.wait()
             await self._is_listening.wait()
         with handler.scope:
-            await handler.sink.run()
+            await self._supervisor.supervise(handler.sink.run)
         handler.ended.set()
         if self._last_ended[handler.spec.name] is handler.ended:
             del self._last_ended[handler.spec.name]
@@ -176,19 +177,24 @@ class Dispatcher:
     async def _keep_backlog(self) -> None:
         """Restore the scripts' saved user events, and save the queued ones when canceled, even by a failed start."""
         data_dir = self._facade.config.data_dir
-        for name, events in (await trio.to_thread.run_sync(pop_backlog, data_dir)).items():
-            if sink := self._scripts().get(name):
-                sink.restore(events)
-            else:
-                _log.warning("handler %s is no longer configured; saved user events discarded: %d", name, len(events))
+        with self._supervisor.contain(__name__):  # the scripts must not wait for a backlog that cannot be read
+            self._restore(await trio.to_thread.run_sync(pop_backlog, data_dir))
         self._is_restored.set()
         try:
             await trio.sleep_forever()
-        finally:
+        except trio.Cancelled:
             self._read_bus()
             if backlog := {name: kept for name, one in self._scripts().items() if (kept := one.close(keep="user"))}:
                 with trio.CancelScope(shield=True):
                     await trio.to_thread.run_sync(save_backlog, data_dir, backlog)
+            raise
+
+    def _restore(self, backlog: Mapping[str, list[HandlerEvent]]) -> None:
+        for name, events in backlog.items():
+            if sink := self._scripts().get(name):
+                sink.restore(events)
+            else:
+                _log.warning("handler %s is no longer configured; saved user events discarded: %d", name, len(events))
 
     # --- events ---------------------------------------------------------------------------------
 
@@ -242,6 +248,11 @@ class Dispatcher:
 
     def _offer(self, handler: _Handler, event: HandlerEvent) -> bool:
         """Offer an event to a handler if it matches, and return whether it did."""
+        with self._supervisor.contain(__name__):  # the other handlers still get it
+            return self._offer_if_selected(handler, event)
+        return False
+
+    def _offer_if_selected(self, handler: _Handler, event: HandlerEvent) -> bool:
         spec = handler.spec
         count = spec.selector.count(event.kind, *event.names)
         if count and spec.tags:

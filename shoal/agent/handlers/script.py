@@ -118,7 +118,8 @@ class ScriptSink:
                 continue
             run = self._queue.popleft()
             try:
-                await self._handle(run.event)
+                with self._facade.supervisor.contain(__name__):
+                    await self._handle(run.event)
             except trio.Cancelled:
                 _log.warning("handler %s is still running; the agent exits without waiting for it", self.spec.name)
                 raise

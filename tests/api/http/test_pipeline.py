@@ -86,7 +86,7 @@ async def test_write_is_cancelled_when_the_server_stops(monkeypatch, is_graceful
 @pytest.mark.parametrize(
     ("error", "status", "code"), [(Problem(422, "NO", "no"), 422, "NO"), (RuntimeError("a bug"), 500, "INTERNAL")]
 )
-async def test_failing_handler_runs_once(caplog, kind: str, error: Exception, status: int, code: str) -> None:
+async def test_failing_handler_runs_once(caplog, contained_errors, kind, error, status, code):
     """Every kind of handler gets the same error response, and only an unexpected error is logged."""
     calls = []
 

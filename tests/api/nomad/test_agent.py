@@ -386,7 +386,7 @@ async def test_region_without_members_is_rejected(method: str, path: str) -> Non
     assert (answer.status, answer.text, snapshot(view)) == (500, "No path to region", before)
 
 
-async def test_internal_error_exposes_no_code_or_paths(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_internal_error_exposes_no_code_or_paths(monkeypatch, contained_errors):
     view = MemoryNode()
 
     def broken(_: object) -> None:

@@ -24,7 +24,7 @@ class Viewed:
         node = SimpleNamespace(
             engine=engine,
             membership=engine.membership,
-            member_list=MemberList(SimpleNamespace(engine=engine, subscribe=lambda *_: None), None),
+            member_list=MemberList(SimpleNamespace(engine=engine, subscribe=lambda *_, **__: None), None),
             catalog=SimpleNamespace(of=lambda _: SimpleNamespace(coordinate=None)),
             unix_time=float,
         )

@@ -184,7 +184,7 @@ async def test_connection_refuses_malformed_requests(request_bytes: bytes, statu
 
 
 @pytest.mark.parametrize(("has_begun", "status"), [(False, b"500"), (True, b"200")])
-async def test_connection_ends_when_the_app_raises(has_begun, status, caplog):
+async def test_connection_ends_when_the_app_raises(has_begun, status, caplog, contained_errors):
     """An exception is logged and ends the connection, with a 500 unless the response has begun."""
 
     async def app(scope, receive, send):

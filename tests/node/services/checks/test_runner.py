@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from shoal.node.services.checks.result import CheckResult
-from shoal.node.services.checks.runner import NETWORK_RUNS_MAX, PROGRAM_RUNS_MAX, CheckRunner, perform
+from shoal.node.services.checks.runner import NETWORK_RUNS_MAX, PROGRAM_RUNS_MAX, CheckRunner
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from tests.node.services.checks.sample import definition
@@ -94,20 +94,32 @@ async def test_runner_limits_concurrency(autojump_clock: MockClock, nursery: tri
     assert {f"n{number}" for number in range(300)} <= {id for id, _ in house.reports}  # each is run in turn
 
 
-async def test_perform_survives_unexpected_exceptions(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    """An unexpected exception in a check is a critical result, and does not end the node."""
+async def test_unexpected_exception_is_a_critical_result(autojump_clock, nursery, monkeypatch, contained_errors):
     from shoal.node.services.checks import tcp
 
-    async def fail(definition: CheckDefinition) -> CheckResult:
+    async def fail(definition):
         raise RuntimeError("secret")
 
     monkeypatch.setattr(tcp, "check_tcp", fail)
-    result = await perform(definition(tcp="x:1"))
-    assert result == CheckResult(CheckStatus.CRITICAL, "the check could not be run: RuntimeError")
-    assert (await perform(definition(ttl_s=1.0))).status is CheckStatus.CRITICAL
-    assert caplog.text.count("Traceback") == 2
+    results = []
+    runner = CheckRunner(lambda _, result: results.append(result), Random(1))
+    nursery.start_soon(runner.run)
+    runner.start(definition(tcp="x:1", interval_s=10.0))
+    await trio.sleep(30)
+    assert [result.status for result in results] == [CheckStatus.CRITICAL] * 3
+    assert "secret" not in results[0].output
+    assert [part for part, _ in contained_errors] == ["checks.runner"] * 3
+
+
+async def test_interrupted_runs_are_repeated_after_a_restart(autojump_clock, nursery):
+    house = SlowRuns()
+    house.runner.start(definition("slow", tcp="x:1", interval_s=1.0, timeout_s=5.0))
+    with trio.move_on_after(2):
+        await house.runner.run()
+    assert house.cancelled == ["slow"]
+    nursery.start_soon(house.runner.run)
+    await trio.sleep(6)
+    assert [id for id, _ in house.reports] == ["slow"]
 
 
 async def test_extra_run_replaces_a_run_in_progress(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
