@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings, strategies
 
 from shoal.node.process.repeat_limit import REPEATS
-from shoal.node.process.supervisor import fail_on_errors
+from shoal.node.runtime.supervisor import fail_on_errors
 from tests.support import ROOT
 from tests.support.effort import examples, required_markers
 from tests.support.slow_report import SlowReport

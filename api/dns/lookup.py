@@ -27,8 +27,8 @@ from shoal.api.dns.chain import has_answer
 from shoal.api.dns.query import DnsQuery
 from shoal.api.dns.response import rcode_of
 from shoal.api.dns.upstream import NETWORK_ERRORS, RESEND_S, Attempt, Recursor
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.bounded import back_off
 
 HEAD_START_S: Final = 0.1

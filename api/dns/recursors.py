@@ -15,8 +15,8 @@ import trio
 from shoal.api.dns.lookup import Lookup
 from shoal.api.dns.query import HEADER, DnsQuery
 from shoal.api.dns.upstream import create_recursors
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.address import Address
 
 WAITING_MAX: Final = 2_048

@@ -30,8 +30,8 @@ from shoal.api.facade.journal import requested_via
 from shoal.api.http.errors import as_problem
 from shoal.api.http.request import Request
 from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, StreamingResponse, quote_input
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import lone_error
 

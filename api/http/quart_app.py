@@ -29,8 +29,8 @@ from shoal.api.http.pipeline import REPLAY, Handler, HandlerRunner, RequestCount
 from shoal.api.http.request import Request
 from shoal.api.http.responses import TEXT_TYPE, Response, StreamingResponse
 from shoal.api.http.validation import RequestValidator
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.scheduler import Abandoned
+from shoal.node.runtime.supervisor import Supervisor
 
 CLIENT_CLOSED: Final = Response(b"", 499, TEXT_TYPE)
 """What `after_request` hooks see for an abandoned request. The status is nginx's."""

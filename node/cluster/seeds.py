@@ -31,7 +31,7 @@ from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
 from shoal.node.cluster.seed_rejections import SeedRejections
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
-from shoal.node.process.supervisor import Supervisor
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import back_off

@@ -21,8 +21,8 @@ import trio
 
 from shoal.node.events.event import KIND_OF, MEMBERS, USER, AnyChange, ChangeBatch, Event, EventKind, Kinds, UserEvent
 from shoal.node.events.member_times import MemberTimes
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import wall_time
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind
 
 RING_MAX = 4_096

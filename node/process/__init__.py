@@ -1,6 +1,6 @@
 """Process-wide concerns, on which the rest of `node` builds.
 
-Logging: `log`, `log_queue`, `repeat_limit`. Lifecycle: `lifetime`, `supervisor`, `service_nursery`,
-`keyboard_interrupt`, `stop_signal`, `parent_death`, `init`, `systemd`. Fork safety for embedding programs: `inherited`,
-`inherited_loop`, `green_threads`. Child processes: `program`.
+Logging: `log`, `log_queue`, `repeat_limit`. Lifecycle: `lifetime`, `service_nursery`, `keyboard_interrupt`,
+`stop_signal`, `parent_death`, `init`, `systemd`. Fork safety for embedding programs: `inherited`, `inherited_loop`,
+`green_threads`. Child processes: `program`.
 """

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Final, Generic, Protocol, TypeVar
 
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.records.ranking import Placement, ring_position
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId

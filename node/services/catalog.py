@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 import trio
 
 from shoal.node.clock import unix_ms
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.records.store import PlainStore
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.changes import ChangeReporter, OnChange
 from shoal.node.services.decoding import try_decode
 from shoal.node.services.external_collisions import ExternalCollisions

@@ -16,7 +16,7 @@ from functools import lru_cache
 import trio
 
 from shoal.node.events.event import CheckChange, EventKind, ServiceChange, ServiceChangeKind
-from shoal.node.process.supervisor import Supervisor
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.listings import ListedService, Listings
 from shoal.protocol.catalog.check import is_pending_id
 from shoal.protocol.catalog.listed import ListedCheck

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Callable
 from typing import TypeVar
 
-from shoal.node.process.supervisor import Supervisor
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.error import MalformedMessage
 
 T = TypeVar("T")

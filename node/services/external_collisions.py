@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from shoal.node.process.supervisor import Supervisor
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.external_entries import ExternalEntries, publication_order
 from shoal.node.services.external_moves import fits_scope, origin_of, plan_copies, plan_tombstones
 from shoal.node.view.datacenters import datacenter_of

@@ -18,9 +18,9 @@ from typing import Final
 
 import trio
 
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.records.ranking import Placement, ring_position
 from shoal.node.records.store import CARRIERS, RecordStore
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.decoding import try_decode
 from shoal.node.services.external_horizons import Horizons
 from shoal.protocol.bounded import discard_from

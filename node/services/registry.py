@@ -15,8 +15,8 @@ import trio
 from shoal.node.config.config import Definitions
 from shoal.node.process.log import log_event
 from shoal.node.process.periodic import sleep_until_due
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import wall_time
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import CheckRunner, Perform, perform

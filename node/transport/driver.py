@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 import trio
 
 from shoal.node.clock import unix_ms
-from shoal.node.process.supervisor import Supervisor
+from shoal.node.process.lifetime import NodeEnded
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.transport.peer_names import PeerNames
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
@@ -68,7 +69,7 @@ class Driver:
         self, engine: Engine, cipher: DatagramCipher, verifier: Verifier, keyring: Keyring, datagrams: DatagramSocket
     ) -> None:
         self.engine = engine
-        self.supervisor = Supervisor()
+        self.supervisor = Supervisor(ignored=(NodeEnded,))
         self.cipher = cipher
         self.verifier = verifier
         engine.fact_inbox.open_statement = verifier.open_statement

@@ -20,7 +20,7 @@ from shoal.embedding.trio_node import Node, open_node
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, Given
 from shoal.node.node import NodeEnded
-from shoal.node.process.supervisor import fail_on_errors
+from shoal.node.runtime.supervisor import fail_on_errors
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.storage.lock import LOCK_FILE_NAME
 from shoal.protocol.error import InvalidRequest, lone_error

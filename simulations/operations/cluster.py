@@ -13,8 +13,8 @@ from typing import Any, TypeVar
 import trio
 
 from shoal.node.clock import unix_ms
-from shoal.node.process.supervisor import fail_on_errors
 from shoal.node.runtime.host import running_on
+from shoal.node.runtime.supervisor import fail_on_errors
 from shoal.node.storage.file import write_new_file
 from shoal.protocol.swim.keys.key_file import encode_key_file
 from shoal.protocol.swim.keys.keyring import Keyring

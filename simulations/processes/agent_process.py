@@ -18,7 +18,7 @@ from typing import IO, Any
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.client.response import Response
-from shoal.node.process.supervisor import MESSAGE
+from shoal.node.runtime.supervisor import MESSAGE
 from shoal.simulations.processes.agent_log import AgentLog
 from shoal.simulations.processes.child import child_environ, start_activated
 from shoal.simulations.processes.port_block import free_address

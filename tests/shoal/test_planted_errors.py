@@ -22,7 +22,7 @@ from shoal.agent.run import _Agent
 from shoal.client import Client
 from shoal.embedding.engine_thread import EngineThread
 from shoal.node.config.config import Config
-from shoal.node.process import supervisor
+from shoal.node.runtime import supervisor
 from shoal.node.runtime.host import wall_time
 from shoal.node.startup import bring_up
 from shoal.node.storage.key_file import write_key_file

@@ -24,9 +24,9 @@ from shoal.api.http.server.connection_limit import ConnectionLimit
 from shoal.api.http.server.malformed import VERSION, describe
 from shoal.api.http.server.transport import Disconnected, Transport
 from shoal.api.http.server.wire import encode_head, escape_target, http_date, make_scope, reason_of, wire_headers
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.http_parser import h11, make_server_parser
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.bounded import put_bounded
 
 HEAD_SIZE_MAX: Final = 64 << 10

@@ -5,9 +5,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.sockets import describe_bind_error, listen_tcp, tls_context
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.error import InvalidRequest
 

@@ -17,8 +17,8 @@ from random import Random
 import trio
 
 from shoal.node.process.log import log_event
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import current_host
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult, critical
 from shoal.node.services.timers import Timers

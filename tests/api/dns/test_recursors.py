@@ -5,7 +5,7 @@ import trio
 
 from shoal.api.dns.query import parse_query
 from shoal.api.dns.recursors import Recursors
-from shoal.node.process.supervisor import Supervisor
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.address import Address
 
 

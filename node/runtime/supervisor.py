@@ -24,7 +24,6 @@ from typing import Final, TypeVar, TypeVarTuple
 
 import trio
 
-from shoal.node.process.lifetime import NodeEnded
 from shoal.node.runtime.host import wall_time
 from shoal.protocol.error import lone_error
 
@@ -74,7 +73,9 @@ class Supervisor:
         errors: By the name of the part, such as `journal.recorder`. The source code bounds the number of names.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, ignored: tuple[type[Exception], ...] = ()) -> None:
+        """`ignored` are the errors that only mean that the node is stopping."""
+        self._ignored = ignored
         self.errors: dict[str, PartErrors] = {}
         self._core_error: BaseException | None = None
         self._has_core_error = trio.Event()
@@ -116,7 +117,7 @@ class Supervisor:
 
     def report(self, module: str, error: BaseException) -> None:
         """Log and count an error that a module has run into, or end the node if it comes from the core."""
-        if isinstance(error, NodeEnded):  # not a bug: the task is about to be canceled
+        if isinstance(error, self._ignored):
             return
         if _is_in_core(error):
             self._core_error = self._core_error or error

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from shoal import testing
-from shoal.node.process.supervisor import RESTART_MAX_S, InternalError, Supervisor
+from shoal.node.runtime.supervisor import RESTART_MAX_S, InternalError, Supervisor
 from shoal.simulations.operations import simulate
 
 
