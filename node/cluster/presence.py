@@ -153,7 +153,7 @@ class Presence:
 
     def _start_joining(self, *, is_provisional: bool) -> None:
         self._was_ready = False
-        self._engine.context.book.prioritize(self._state.left_behind or ())
+        self._engine.context.book.prioritize(self._driver.now, self._state.left_behind or ())
         self._completeness.start(FirstSync.JOINING, is_provisional=is_provisional)
         if not (self.choose_seeds() or self.discovery):
             self._completeness.stop_joining(seeks_former_members=True)

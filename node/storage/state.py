@@ -6,6 +6,7 @@ durability call `flush`, which waits until everything queued before it is on dis
 
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,7 +26,9 @@ from shoal.node.storage.store import Inheritance, MetaKey, Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
+from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import (
+    Contact,
     ForgetContact,
     PersistContact,
     PersistJoinTime,
@@ -74,10 +77,10 @@ class State:
         self.is_founder = store.load_is_founder()
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
         self._configured_tags = store.load_configured_tags()
-        self.contacts = store.load_contacts()
+        self._loaded_members = store.load_members()
+        self.contacts = self._load_contacts()
         self._endpoints = {contact.id: (contact.name, contact.address) for contact in self.contacts}
         """The name and address of each contact that is stored or queued."""
-        self._loaded_members = store.load_members()
         self.cursors = store.load_cursors()
         self._joined_ms = store.load_joined_ms()
         self.seeds = store.load_seeds()
@@ -94,6 +97,26 @@ class State:
         self._done = trio.Event()
         self._awaited = trio.Event()
         """Set by `flush`, to retry a failed write immediately."""
+
+    def _load_contacts(self) -> list[Contact]:
+        """Read the address book, with the time for which each contact has been missing, unless it was live."""
+        contacts = self.store.load_contacts()
+        clock, members = self._loaded_members
+        if clock is None and not self.left:  # without a member list, any of them may have been live
+            return contacts
+        stored_at = self.store.load_contact_times()
+        # A machine without a battery may boot with its wall clock far behind.
+        now = wall_time() if clock is None else max(wall_time(), clock.unix_time)
+        live = {id for id, member in members.items() if member and member.status in (Status.ALIVE, Status.SUSPECT)}
+        if self.left:
+            live.update(self.left_behind or ())
+
+        def with_age(contact: Contact) -> Contact:
+            if contact.id in live or contact.id not in stored_at:
+                return contact
+            return replace(contact, missing_s=max(0.0, now - stored_at[contact.id]))
+
+        return [with_age(contact) for contact in contacts]
 
     @property
     def failure(self) -> str:

@@ -202,6 +202,11 @@ class Store(Database):
             for id_, public_key, name, host, port, incarnation, member_s in rows
         ]
 
+    def load_contact_times(self) -> dict[MemberId, float]:
+        """Read the unix time at which each contact was stored. For a missing one, that is when it went missing."""
+        rows = self._read("SELECT id, last_seen FROM contacts WHERE last_seen BETWEEN 0 AND 1e12")  # skips damage
+        return {MemberId(id_): last_seen for id_, last_seen in rows}
+
     def put_contact(self, peer: Contact, seen_at: float) -> None:
         """Queue a contact, with the unix time at which it was last seen."""
         row = (peer.public_key, peer.name, *peer.address, peer.incarnation, seen_at, peer.member_s)

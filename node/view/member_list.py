@@ -187,7 +187,7 @@ class MemberList:
     def _expect(self, ids: list[MemberId]) -> None:
         """Give the members that were live the time to be probed, and then a whole suspicion timeout."""
         settings = self._context.settings
-        self._context.book.prioritize(ids)
+        self._context.book.prioritize(self._driver.now, ids)
         probing_s = (1 + ALONE_PACE * len(ids)) * settings.probe_interval_s
         timeout_s = configured_timeout_s(settings, len(ids) + 1, is_host_silent=False)
         self._respond_by = self._driver.now + probing_s + timeout_s

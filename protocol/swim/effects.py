@@ -125,6 +125,9 @@ class Contact:
     member_s: float = 0.0
     """The longest time that the peer was on this node's list, in seconds. Updated when it fails, and periodically for
     long-lived peers."""
+    missing_s: float | None = None
+    """None unless the peer is known to be missing. It is 0 when the engine stores that, and the driver adds the seconds
+    that have passed when it loads the contact for the next run."""
 
     @classmethod
     def of(cls, record: Record, member_s: float = 0.0) -> "Contact":

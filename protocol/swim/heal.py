@@ -25,14 +25,13 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger
 from shoal.protocol.swim.gossip.gossiper import Gossiper
+from shoal.protocol.swim.members.losses import TOGETHER_INTERVALS
 from shoal.protocol.swim.reconnect import Reconnector
 from shoal.protocol.swim.sync.sync_limiter import SyncLimiter
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 
-TOGETHER_INTERVALS = 60
-"""Members that were first accused within this many probe intervals of each other have failed together."""
 PINGS_PER_RETURN = 4
 PINGS_AT_ONCE = 8
 """Pings in flight. With more, both sides would often ping each other at the same moment."""

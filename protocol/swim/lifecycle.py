@@ -29,7 +29,7 @@ def start(node: Components, now: float, contacts: Sequence[Contact], initial: St
         node.prober.wake(now)
         node.watches.wake(now)
         node.anti_entropy.arm_slow_sync(now)
-    node.reconnector.restore(contacts)
+    node.reconnector.restore(now, contacts)
     node.keys.restore(contacts)
     if contacts and not (context.silent or context.standing.is_waiting):
         node.local.greet_contacts()

@@ -1,10 +1,14 @@
 """Reconnection: failed and reaped members are retried indefinitely, so a partition of any length can heal.
 
+The address book decides whose turn it is. The time at which a contact went missing is stored, so that a restart does
+not renew the retries of hosts that died long ago.
+
 Retries pause while a live member has the address, as when a new pod gets that of a dead one. It could not decrypt them,
 and would count them as dropped datagrams.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from shoal.protocol.address import Address
@@ -36,18 +40,24 @@ class Reconnector:
         self._pinger = pinger
         self._syncs = syncs
         self._last_at = float("-inf")
+        self._started_at = 0.0
+        """The time to which the `missing_s` of the loaded contacts refers."""
 
-    def restore(self, contacts: Sequence[Contact]) -> None:
-        """Load the stored address book, skipping members that are already live."""
+    def restore(self, now: float, contacts: Sequence[Contact]) -> None:
+        """Load the stored address book, least recently seen first, skipping members that are already live."""
+        self._started_at = now
         membership = self._context.membership
         for contact in contacts:
             if contact.id == self._context.own_id or membership.revocations.is_revoked(contact.id):
                 continue
-            if not membership.is_live(contact.id):
-                self._book.put(contact)
+            if membership.is_live(contact.id):
+                continue
+            is_kept = self._book.put(contact) != contact.id
+            if is_kept and contact.missing_s is not None:
+                self._book.mark_missing(contact.id, now - contact.missing_s)
 
     def seek(self, now: float) -> None:
-        """Start retrying all contacts that are not live, the first one immediately."""
+        """Retry every contact that is not live, however old, and the first one immediately."""
         for id in self._book.ids():
             if not self._context.membership.is_live(id):
                 self._book.try_from(id, now)
@@ -56,29 +66,42 @@ class Reconnector:
     def handle_alive(self, now: float, id: MemberId) -> None:
         """Store a live member's address and stop retrying it. Sync with it if its facts are awaited."""
         member = self._context.membership.get(id)
-        if member is not None:
-            self._store(member.record)
+        if member is not None and self._stored_absence(member.record) is None:
+            self._store(Contact.of(member.record))
         self._book.stop_retrying(id)
         if self._context.peers.is_doubted(id):
             self._syncs.request(now, id, SyncReason.RECONNECTED)
         self.arm(now)
 
-    def _store(self, record: Record, member_s: float = 0.0) -> None:
+    def _stored_absence(self, record: Record) -> float | None:
+        """Return when an earlier run lost a member, unless the member has signed a newer record.
+
+        A sync lists a failed member as live until this node has checked it, so such a record is no sign of life.
+        """
         held = self._book.get(record.id)
-        contact = Contact.of(record, max(member_s, held.member_s if held is not None else 0.0))
+        if held is None or not held.missing_s or held.incarnation != record.incarnation:
+            return None
+        return self._started_at - held.missing_s
+
+    def _store(self, contact: Contact) -> None:
+        held = self._book.get(contact.id)
+        if held is not None and held.member_s > contact.member_s:
+            contact = replace(contact, member_s=held.member_s)
         dropped = self._book.put(contact)
         if dropped is not None:
             self._context.emit(ForgetContact(dropped))
-        if dropped != record.id and (held is None or _content(held) != _content(contact)):
+        if dropped != contact.id and (held is None or _content(held) != _content(contact)):
             self._context.emit(PersistContact(contact))
 
     def handle_long_lived(self, now: float, id: MemberId) -> None:
         """Store how long a long-lived peer has been known, each time that duration doubles."""
         member = self._context.membership.get(id)
+        if member is None or not member.is_live or member.listed_accused:  # a write would reset the time of its loss
+            return
         held = self._book.get(id)
         known_s = self._context.member_s(now, id) or 0.0
-        if member is not None and (held is None or _doublings(held.member_s) < _doublings(known_s)):
-            self._store(member.record, known_s)
+        if held is None or _doublings(held.member_s) < _doublings(known_s):
+            self._store(Contact.of(member.record, known_s))
 
     def forget(self, now: float, id: MemberId) -> None:
         """Remove a departed, pruned or revoked member from the address book."""
@@ -89,9 +112,14 @@ class Reconnector:
     def handle_failed(self, now: float, id: MemberId) -> None:
         """Start retrying a failed member, even if it had been evicted from the address book."""
         member = self._context.membership.get(id)
+        missing_since = None
         if member is not None:
-            self._store(member.record, now - member.first_seen)
-        self._book.mark_failed(id, now, self._context.settings.probe_interval_s)
+            was_seen_alive = member.listed_accused_incarnation != member.incarnation
+            missing_since = None if was_seen_alive else self._stored_absence(member.record)
+            if missing_since is None:
+                contact = Contact.of(member.record, now - member.first_seen)
+                self._store(replace(contact, missing_s=0.0))
+        self._book.mark_failed(id, now, now if missing_since is None else missing_since)
         self.arm(now)
 
     def arm(self, now: float) -> None:
@@ -119,8 +147,9 @@ class Reconnector:
             self._book.stop_retrying(contact.id)
             return
         on_list = context.membership.get(contact.id) is not None or context.peers.is_doubted(contact.id)
-        self._book.try_again(contact.id, now, context.settings.probe_interval_s, on_list=on_list)
+        self._book.try_again(contact.id, now, on_list=on_list)
         if self.is_reused(contact.address):
+            self._store_as_missing(contact.id)
             return
         context.counters.retries += 1
         context.trace("reconnect", contact.id, address=contact.address, attempt=attempts + 1)
@@ -139,6 +168,12 @@ class Reconnector:
             by_stream = True
         if by_stream and context.settings.stream_fallback:
             self._syncs.request(now, contact.id, SyncReason.UNREACHABLE)
+
+    def _store_as_missing(self, id: MemberId) -> None:
+        """Start the age of a contact that was live in an earlier run. It is not listed, so it never fails."""
+        held = self._book.get(id)
+        if held is not None and held.missing_s is None and not self._context.membership.is_live(id):
+            self._store(replace(held, missing_s=0.0))
 
     def handle_stray_hello(self, id: MemberId, address: Address) -> None:
         """Introduce this node to a missing contact that dialed it from a new address, but expected another member.
@@ -170,7 +205,9 @@ class Reconnector:
         if answered:
             self._gossip.request_refutation(now, id)
             self._syncs.request(now, id, SyncReason.RECONNECTED)
-        elif self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
+            return
+        self._store_as_missing(id)
+        if self._context.peers.is_doubted(id) and self._context.membership.live_count > 1:
             self._syncs.request(now, id, SyncReason.IN_DOUBT)  # in case UDP is blocked
             self._ask_relays(now, id)
         elif self._context.peers.state(id) is AWAITED:
@@ -188,7 +225,7 @@ class Reconnector:
 
 def _content(contact: Contact) -> tuple[object, ...]:
     """Return the fields whose change justifies a disk write. The membership duration counts when it doubles."""
-    return contact.address, contact.name, _doublings(contact.member_s)
+    return contact.address, contact.name, _doublings(contact.member_s), contact.missing_s
 
 
 def _doublings(seconds: float) -> int:

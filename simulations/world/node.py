@@ -33,6 +33,8 @@ class Disk:
 
     reserve: int = 0
     contacts: MutableMapping[MemberId, Contact] = field(default_factory=dict)
+    contacts_stored_at: dict[MemberId, float] = field(default_factory=dict)
+    """The virtual time at which each contact was last written."""
     left: bool = False
     revocations: dict[MemberId, Revocation] = field(default_factory=dict)
     former_members: dict[MemberId, float] = field(default_factory=dict)
@@ -53,12 +55,24 @@ class Disk:
         """Return whether the node must deliver an event that was fired at this time, or report it as lost."""
         return self.joined_at is not None and fired_at >= self.joined_at
 
+    def load_contacts(self, virtual: float) -> list[Contact]:
+        """Return the contacts, with the time for which each has been missing by now."""
+        loaded = []
+        for contact in self.contacts.values():
+            if contact.missing_s is None:
+                loaded.append(contact)
+            else:
+                on_disk_s = virtual - self.contacts_stored_at.get(contact.id, self.created_at)
+                loaded.append(replace(contact, missing_s=contact.missing_s + on_disk_s))
+        return loaded
+
     def copy(self) -> "Disk":
         """Return a copy of the data directory."""
         keyring = None if self.keyring is None else self.keyring.copy()
         return replace(
             self,
             contacts=dict(self.contacts),
+            contacts_stored_at=dict(self.contacts_stored_at),
             revocations=dict(self.revocations),
             former_members=dict(self.former_members),
             facts=dict(self.facts),
@@ -149,7 +163,7 @@ class Node:
         disk = self.disk
         return self.engine.start(
             self.now(virtual),
-            list(disk.contacts.values()),
+            disk.load_contacts(virtual),
             left=disk.left,
             revocations=list(disk.revocations.values()),
             former_members=disk.former_members,

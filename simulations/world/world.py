@@ -17,6 +17,7 @@ from shoal.protocol.swim.effects import (
     Dial,
     Effect,
     KeyChangeReceived,
+    PersistContact,
     RevocationMerged,
     Send,
     StartRaised,
@@ -497,6 +498,8 @@ class World:
         if type(effect) is Changed:
             if node.disk.joined_at is None and effect.change.id != node.id:
                 node.disk.joined_at = self.now
+        elif type(effect) is PersistContact:
+            node.disk.contacts_stored_at[effect.contact.id] = self.now
         elif type(effect) is RevocationMerged:
             self.revocations.add(effect.revocation)
             self.transport.record_revocation(node, effect.revocation)

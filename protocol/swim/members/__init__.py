@@ -13,6 +13,7 @@ Read in this order:
     large_values      which members cannot read large tags and services
     revocations       banned ids
     address_book      every peer ever seen, for reconnecting
+    losses            the missing contacts by age, and how their retries fade
     address_proof     which addresses are verified
     long_lived_peers  protection against eclipse attacks
     peer_times        round-trip times

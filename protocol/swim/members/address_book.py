@@ -1,14 +1,18 @@
 """The address book: every peer that was ever a member, so that a partition of any length can heal.
 
-Failed and reaped members are retried forever with exponential backoff. A leave, a prune or a revocation removes the
-contact.
+Failed and reaped members are retried forever: first with exponential backoff, and then ever more rarely (`losses`). If
+more retries are due than the node may send, weighted fair queueing favors the latest losses. A leave, a prune or a
+revocation removes the contact.
 """
 
 from collections.abc import Callable, Iterable, MutableMapping
-from math import inf
+from hashlib import blake2b
+from math import floor, inf, log2
+from typing import cast
 
 from shoal.protocol.bounded import back_off
 from shoal.protocol.swim.effects import Contact
+from shoal.protocol.swim.members.losses import Losses
 from shoal.protocol.swim.timers import Timer, TimerQueue
 from shoal.protocol.ulid import MemberId
 
@@ -18,13 +22,14 @@ evicted, so short-lived fake identities only displace each other."""
 RETRY_FIRST_INTERVALS = 2
 """Probe intervals before the first retry. The delay doubles with each attempt."""
 RETRY_LONGEST_INTERVALS = 15
-"""Maximum backoff: 15 s in the lan profile, which bounds how long two nodes take to find each other again."""
+"""Maximum backoff: 15 s in the lan profile, which bounds how long two nodes take to find each other again
+until their retries fade."""
 RETRY_LONGEST_ON_LIST_INTERVALS = 10
 """Maximum backoff for members that are still listed as failed, since most partitions are short."""
-SHORT_QUEUE = 8
-"""Up to this many due contacts are retried in plain FIFO order."""
 ENQUEUE_BATCH = 2_048
 """Contacts queued per call (about 15 ms). After a start, the whole book is due at once."""
+PHASE_INTERVALS = 2**32
+"""The range of a contact's phase. It is a multiple of every period."""
 IsLive = Callable[[MemberId], bool]
 
 
@@ -32,12 +37,18 @@ class AddressBook:
     """Contacts by id, with a retry schedule for those that are not live. Times are on the engine's clock."""
 
     def __init__(
-        self, contacts: MutableMapping[MemberId, Contact] | None = None, is_live: IsLive = lambda _: False
+        self,
+        own_id: MemberId,
+        probe_interval_s: float,
+        contacts: MutableMapping[MemberId, Contact] | None = None,
+        is_live: IsLive = lambda _: False,
     ) -> None:
         """Start with an overlay of the contacts of a shared view, least recent first.
 
         `is_live` returns whether a member is live on this node's list.
         """
+        self._own_id = own_id
+        self._probe_interval_s = probe_interval_s
         self._is_live = is_live
         self._contacts = contacts or {}
         """Least recent first."""
@@ -45,14 +56,11 @@ class AddressBook:
         self._failed_at: dict[MemberId, float] = {}
         self._due = TimerQueue()
         """The next retry of each contact."""
-        self._queue: dict[MemberId, None] = {}
-        """Contacts that are due, in FIFO order."""
-        self._latest = TimerQueue()
-        """The same contacts as a priority queue, most recent failure first."""
-        self._serials: dict[MemberId, int] = {}
-        self._serial = 0
-        """Counts failures, to order `_latest`."""
-        self._is_latest_turn = False
+        self._losses = Losses(probe_interval_s)
+        self._queue = TimerQueue()
+        """Contacts that are due, by their finish time in weighted fair queueing."""
+        self._virtual_time = 0.0
+        """The finish time of the latest retry."""
         self._shortest = TimerQueue()
         """Eviction candidates as a priority queue, shortest membership first. Live contacts may be missing."""
 
@@ -100,35 +108,39 @@ class AddressBook:
         """Cancel the retries of a contact that is live again."""
         self._attempts.pop(id, None)
         self._failed_at.pop(id, None)
-        self._serials.pop(id, None)
+        self._losses.discard(id)
         self._due.disarm(Timer.RETRY, id)
-        self._dequeue(id)
+        self._queue.disarm(Timer.RETRY, id)
 
-    def _dequeue(self, id: MemberId) -> None:
-        self._queue.pop(id, None)
-        self._latest.disarm(Timer.RETRY, id)
+    def mark_missing(self, id: MemberId, since: float) -> None:
+        """Record when a contact from an earlier run went missing, without scheduling a retry."""
+        self._losses.add(id, since)
 
     def try_from(self, id: MemberId, at: float) -> None:
-        """Schedule a retry with the backoff reset, as if the contact were the most recent failure."""
+        """Schedule a retry with the backoff reset. A contact that was not missing yet counts as missing from then."""
+        if id not in self._losses:
+            self._losses.add_exactly(id, at)
         self._attempts[id] = 0
-        self._serial += 1
-        self._serials[id] = self._serial
-        self._dequeue(id)
+        self._queue.disarm(Timer.RETRY, id)
         self._due.arm(at, Timer.RETRY, id)
 
-    def prioritize(self, ids: Iterable[MemberId]) -> None:
-        """Move some contacts ahead of the others, if they are being retried."""
+    def prioritize(self, now: float, ids: Iterable[MemberId]) -> None:
+        """Make some contacts the latest loss and move them ahead of the others, if they are being retried."""
         for id in ids:
             if id in self._attempts:
-                self.try_from(id, -inf)
+                self._attempts[id] = 0
+                self._losses.add_exactly(id, now)
+                self._due.disarm(Timer.RETRY, id)
+                self._queue.arm(self._virtual_time - self._fraction(id), Timer.RETRY, id)
 
-    def mark_failed(self, id: MemberId, now: float, probe_interval_s: float) -> None:
-        """Record that a member just failed. It is retried soon, and still gets gossip for a while."""
+    def mark_failed(self, id: MemberId, now: float, missing_since: float) -> None:
+        """Record that a member was just declared failed. It is retried soon, and still gets gossip for a while."""
         contact = self._contacts.get(id)
         if contact is not None:
             self._shortest.arm(contact.member_s, Timer.RETRY, id)
         self._failed_at[id] = now
-        self.try_from(id, now + RETRY_FIRST_INTERVALS * probe_interval_s)
+        self._losses.add(id, missing_since)
+        self.try_from(id, now + RETRY_FIRST_INTERVALS * self._probe_interval_s)
 
     def failed_since(self, at: float) -> list[MemberId]:
         """Return the members that failed at or after a time."""
@@ -145,37 +157,54 @@ class AddressBook:
         return -inf if self._queue else self._due.next_at()
 
     def pop_due(self, now: float) -> tuple[Contact, int] | None:
-        """Return a contact that is due, with its number of earlier attempts.
-
-        A long queue alternates between the longest wait and the most recent failure. Otherwise hundreds of permanently
-        dead members would delay the healing of a new partition by minutes.
-        """
-        for _ in range(ENQUEUE_BATCH):
-            if (due := self._due.pop_due(now)) is None:
-                break
-            (_, due_id), _ = due
-            if self._contacts.get(due_id) is None:  # type: ignore[arg-type]  # only ids are armed here
-                self.stop_retrying(due_id)  # type: ignore[arg-type]  # evicted before it failed
-                continue
-            self._queue[due_id] = None  # type: ignore[index]
-            self._latest.arm(-self._serials.get(due_id, 0), Timer.RETRY, due_id)  # type: ignore[arg-type]
-        if not self._queue:
+        """Return a contact that is due, with its number of earlier attempts."""
+        self._enqueue_due(now)
+        first = self._queue.pop_due(inf)
+        if first is None:
             return None
-        self._is_latest_turn = not self._is_latest_turn
-        id = next(iter(self._queue))
-        if (
-            self._is_latest_turn
-            and len(self._queue) > SHORT_QUEUE
-            and (latest := self._latest.pop_due(inf)) is not None
-        ):
-            id = latest[0][1]  # type: ignore[assignment]
-        self._dequeue(id)
-        return self._contacts[id], self._attempts.get(id, 0)
+        (_, about), finish_time = first
+        id = cast("MemberId", about)
+        self._virtual_time = max(self._virtual_time, finish_time)
+        return self._contacts[id], self._attempts[id]
 
-    def try_again(self, id: MemberId, now: float, probe_interval_s: float, *, on_list: bool) -> None:
-        """Schedule the next attempt with twice the delay."""
-        attempts = self._attempts.get(id, 0) + 1
+    def _enqueue_due(self, now: float) -> None:
+        for _ in range(ENQUEUE_BATCH):
+            due = self._due.pop_due(now)
+            if due is None:
+                return
+            (_, about), _ = due
+            id = cast("MemberId", about)
+            if self._contacts.get(id) is None:  # it was evicted before it failed
+                self.stop_retrying(id)
+                continue
+            # If all nodes used one order, they would all spend the same seconds on the dead hosts of a loss.
+            jitter = 0.5 + self._fraction(id)
+            self._queue.arm(self._virtual_time + jitter * self._losses.cost(id), Timer.RETRY, id)
+
+    def try_again(self, id: MemberId, now: float, *, on_list: bool) -> None:
+        """Schedule the next attempt with twice the delay, or later if the contact has been missing for long."""
+        attempts = self._attempts[id] + 1
         self._attempts[id] = attempts
         longest = RETRY_LONGEST_ON_LIST_INTERVALS if on_list else RETRY_LONGEST_INTERVALS
         intervals = back_off(RETRY_FIRST_INTERVALS, longest, attempts)
-        self._due.arm(now + intervals * probe_interval_s, Timer.RETRY, id)
+        period = self._losses.period_intervals(id, now)
+        if period > longest:
+            intervals = max(intervals, self._intervals_to_slot(id, now, period))
+        self._due.arm(now + intervals * self._probe_interval_s, Timer.RETRY, id)
+
+    def _intervals_to_slot(self, id: MemberId, now: float, period: float) -> float:
+        """Return the wait for a contact's next slot, which is at most `period`.
+
+        Fixed slots spread the retries of a loss over the period, even if all were just made at once, as after a start.
+        The period is rounded down to a power of two, so that its growth only removes slots.
+        """
+        rounded = 2.0 ** floor(log2(period))
+        phase = self._fraction(id) * PHASE_INTERVALS
+        since_slot = (now / self._probe_interval_s - phase) % rounded
+        is_slot_used = rounded - since_slot < 1  # rounding can make a retry a moment early
+        return rounded if is_slot_used else rounded - since_slot
+
+    def _fraction(self, id: MemberId) -> float:
+        """Return a pseudorandom number from 0 to 1 that is fixed for this node and a contact."""
+        digest = blake2b(self._own_id + id, digest_size=6).digest()
+        return int.from_bytes(digest, "big") / 2**48
