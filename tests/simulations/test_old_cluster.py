@@ -173,6 +173,18 @@ def test_site_returns_after_a_week() -> None:
     assert heal_s(world, nodes) < 200.0
 
 
+def test_site_returns_after_a_week_in_which_both_sides_lost_hosts() -> None:
+    world, nodes = old_cluster(16, 60, DAY_S)
+    left, right = nodes[::2], nodes[1::2]
+    world.network.cut(left, right)
+    world.run(60.0)
+    for _ in range(LOST_PER_SIDE):
+        world.crash(left.pop())
+        world.crash(right.pop())
+        skip(world, left + right, WEEK_S / LOST_PER_SIDE)
+    assert heal_s(world, left + right, HOUR_S) < HOUR_S
+
+
 def test_restart_retries_an_old_contact_at_once() -> None:
     world, nodes = old_cluster(4, 60, DAY_S)
     world.network.cut(nodes[:2], nodes[2:])
