@@ -8,6 +8,8 @@ That leaves one address that nobody retries. If B takes over the address of A, t
 So A dials the address that it had before.
 """
 
+from math import inf
+
 import trio
 
 from shoal.node.storage.state import State
@@ -17,6 +19,7 @@ from shoal.protocol.bounded import back_off
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.members.address_book import RETRY_LONGEST_INTERVALS
+from shoal.protocol.swim.members.losses import SPACING_PER_AGE_MAX
 
 
 class FormerAddress:
@@ -28,6 +31,7 @@ class FormerAddress:
         self._state = state
         self._stored = state.store.load_address()
         self._former: Address | None = None
+        self._moved_at = -inf
         self._has_moved = trio.Event()
         driver.subscribe(self._on_members_changed, MembersChanged)
 
@@ -36,6 +40,8 @@ class FormerAddress:
         if current == self._stored:
             return
         if self._stored is not None:
+            if self._former != self._stored:
+                self._moved_at = self._driver.now
             self._former = self._stored
             self._has_moved.set()
         # Until a member has learned the new address, the next run needs the old one.
@@ -45,13 +51,17 @@ class FormerAddress:
             self._state.write_soon(is_urgent=False)
 
     async def run(self) -> None:
-        """Dial the former address with the backoff of any contact, until canceled."""
+        """Dial the former address with the backoff of any contact, and then ever more rarely, until canceled."""
         await self._has_moved.wait()
         intervals = 1.0
+        dialed_at = -inf
         while True:
             await trio.sleep(intervals * self._engine.context.settings.probe_interval_s)
             intervals = back_off(intervals, RETRY_LONGEST_INTERVALS)
-            if self._former is not None and self._engine.reconnector.is_worth_dialing(self._former):
+            now = self._driver.now
+            is_due = now - dialed_at >= (now - self._moved_at) * SPACING_PER_AGE_MAX
+            if is_due and self._former is not None and self._engine.reconnector.is_worth_dialing(self._former):
+                dialed_at = now
                 # No peer has this node's ID, so the handshake ends after the hellos, whoever is there.
                 dial = Dial(self._engine.new_stream(), self._engine.context.own_id, self._former, Purpose.PING)
                 self._driver.perform([dial])

@@ -5,6 +5,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.storage.file import write_new_file
+from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.keys.key_file import encode_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.simulations.operations import simulate, simulated
@@ -65,6 +66,19 @@ async def test_swap_while_running(cluster):
     move(cluster, (2, 1))
     await trio.sleep(60)
     await cluster.converge(30)
+
+
+@simulated(nodes=2)
+async def test_dials_of_the_former_address_fade(cluster):
+    n1, _ = cluster.machines
+    await power_off(cluster)
+    move(cluster, (11, 12))
+    await n1.start()
+    await trio.sleep(3 * 3_600)
+    dials = []
+    n1.node.driver.subscribe(dials.append, Dial)
+    await trio.sleep(600)
+    assert 0 < sum(dial.address.host == "10.0.0.1" for dial in dials) <= 10
 
 
 @pytest.mark.parametrize("is_leave_known", [True, False])
