@@ -7,6 +7,7 @@ Read in this order:
     actions    who requested an administrative action
     journal    the queue, and the task that writes it
     tables     the SQL; baseline tells real changes from what a restarted node learns again
+    damage     telling a damaged file from a bug
     file       opening `journal.db`, and replacing it if it is damaged
     spool      a cheap copy of the queue on disk, between transactions
 

@@ -91,6 +91,16 @@ class Observation(NamedTuple):
     """Whether the member's last failure was unconfirmed, so that it may never have been down."""
 
 
+class Crash(NamedTuple):
+    """An internal error that has ended a run of this node."""
+
+    at: float
+    cause: str
+    """The error's class and place."""
+    restarted_at: float = 0.0
+    """When the next run began, once it has."""
+
+
 @dataclass(frozen=True, slots=True)
 class Retention:
     """The limits of the journal."""

@@ -17,18 +17,20 @@ from typing import TypeVar
 
 import trio
 
+from shoal.node.journal.damage import is_damaged, is_disk_error
 from shoal.node.journal.entry import AGENT, Entry, Observation
 from shoal.node.journal.spool import Spool
 from shoal.node.journal.tables import PAGE_SIZE, VERSION, Tables
 from shoal.node.process import inherited
+from shoal.node.process.crash import describe_crash
 from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.error import StoreError, store_errors
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, disconnect, remove_database
 
 T = TypeVar("T")
 
-_DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
-"""The last one is for a missing table or malformed JSON."""
+EXAMINE_EVERY_S = 600.0
+"""How often an error that keeps recurring causes the whole file to be read."""
 
 _log = logging.getLogger("shoal.journal")
 
@@ -46,6 +48,8 @@ class JournalFile:
         self._is_in_place = is_in_place
         self._whole_since = wall_time()
         """From when a new file would have every entry."""
+        self._last_cleared = ("", 0.0)
+        """The latest error after which the file proved to be sound, and the time."""
         self._serials = count()
         self._lock = threading.Lock()
         self._limiter = trio.CapacityLimiter(1)
@@ -55,7 +59,7 @@ class JournalFile:
         """Run a transaction. If the file is damaged, set it aside and run the transaction on a new one.
 
         Raises:
-            StoreError: nothing was changed.
+            StoreError: nothing was changed. Any other error is a bug, and has changed nothing either.
         """
         return await run_in_thread(self._transact, work, limiter=self._limiter)
 
@@ -80,16 +84,35 @@ class JournalFile:
         with self._lock, store_errors(self.path):
             try:
                 return self._attempt(work)
-            except (sqlite3.DatabaseError, ValueError, TypeError, LookupError) as error:  # SQLite has no checksums
-                if getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF not in _DAMAGE_CODES:
+            except (sqlite3.DatabaseError, ValueError, TypeError, LookupError) as error:
+                if is_disk_error(error):
                     raise
-                aside = self.path.replace(f"{self.path}.damaged")
-                _log.warning("the journal is damaged (%.100r): moved it to %s and started a new one", error, aside)
-            remove_database(self.path)
-            text = f"lost its earlier history: the journal was damaged, and was moved to {aside.name}"
-            gap = Entry(AGENT, self._whole_since, "journal-gap", self._node_name, text, until=self._whole_since)
-            self._attempt(lambda tables: tables.add([gap]))
-            return self._attempt(work)
+                if self._is_damaged(error):
+                    self._set_aside(error)
+                    return self._attempt(work)
+                bug = error
+        raise bug  # outside `store_errors`, which would blame the disk for a faulty statement
+
+    def _is_damaged(self, error: Exception) -> bool:
+        """Examine the file, unless the same error has recently led to that. A bug fails every retry."""
+        cause = describe_crash(error)
+        now = wall_time()
+        cleared_cause, cleared_at = self._last_cleared
+        if cause == cleared_cause and abs(now - cleared_at) < EXAMINE_EVERY_S:
+            return False
+        with self._connect() as connection:
+            if is_damaged(connection):
+                return True
+        self._last_cleared = (cause, now)
+        return False
+
+    def _set_aside(self, error: Exception) -> None:
+        aside = self.path.replace(f"{self.path}.damaged")
+        _log.warning("the journal is damaged (%.100r): moved it to %s and started a new one", error, aside)
+        remove_database(self.path)
+        text = f"lost its earlier history: the journal was damaged, and was moved to {aside.name}"
+        gap = Entry(AGENT, self._whole_since, "journal-gap", self._node_name, text, until=self._whole_since)
+        self._attempt(lambda tables: tables.add([gap]))
 
     def _attempt(self, work: Callable[[Tables], T]) -> T:
         with self._connect() as connection:

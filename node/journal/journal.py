@@ -13,11 +13,12 @@ from math import inf
 import trio
 
 from shoal.node.journal.actions import Requester, current_requester
-from shoal.node.journal.entry import ADMIN, AGENT, ROUTINE, Budget, Entry, Observation, Page, Retention, Search
+from shoal.node.journal.entry import ADMIN, AGENT, ROUTINE, Budget, Crash, Entry, Observation, Page, Retention, Search
 from shoal.node.journal.file import JournalFile
 from shoal.node.journal.spool import has_action
 from shoal.node.journal.tables import Tables
 from shoal.node.process.periodic import sleep_until_due
+from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import current_host, wall_time
 from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
@@ -46,6 +47,9 @@ PAUSE_MIN_S = 3 * TOUCH_S
 EVICT_S = 3_600.0
 """How often an idle node deletes expired entries."""
 
+BUG = "an internal error"
+"""The `failure` after a bug. The error's message may quote a secret."""
+
 _URGENT = (ADMIN, ROUTINE, AGENT)
 """The budgets whose entries are on disk within `BATCH_S`."""
 
@@ -55,13 +59,22 @@ _log = logging.getLogger("shoal.journal")
 class Journal:
     """A node's history. Recording never blocks and never fails."""
 
-    def __init__(self, file: JournalFile, node_name: str, retention: Callable[[], Retention]) -> None:
+    def __init__(
+        self,
+        file: JournalFile,
+        node_name: str,
+        retention: Callable[[], Retention],
+        supervisor: Supervisor | None = None,
+    ) -> None:
         self.file = file
+        self.supervisor = supervisor or Supervisor()
         self.failure = ""
         """Why the last write failed; empty if it succeeded."""
         self.failure_count = 0
         self.dropped_count = 0
-        """Entries that did not fit in the queue."""
+        """Entries that did not fit in the queue, or that a bug kept from being written."""
+        self.last_crash: Crash | None = None
+        """The latest crash of an earlier run. It is known once the start has been written."""
         self.earlier_services: dict[str, list[str]] = {}
         """The service of each instance from before the start, by node name. `settle` keeps those of failed nodes."""
         self._node_name = node_name
@@ -70,6 +83,7 @@ class Journal:
         self._uptime_s = current_host().uptime_s
         self._written_at = self._uptime_s()
         self._is_start_written = False
+        self._crash: Crash | None = None
         self._queue: list[Observation] = []
         self._counts: Counter[Budget] = Counter()
         self._gaps: dict[Budget, Entry] = {}
@@ -98,6 +112,15 @@ class Journal:
             self._is_due.set()
         else:
             self._has_unsaved.set()
+
+    def record_crash(self, cause: str) -> None:
+        """Store an internal error in place of the stop. The next run turns it into an entry."""
+        self._crash = Crash(wall_time(), cause)
+
+    @property
+    def disk_failure(self) -> str:
+        """Like `failure`, but empty if the reason is a bug."""
+        return "" if self.failure == BUG else self.failure
 
     async def wait_for_capacity(self) -> None:
         """Wait for the next write if the queue is nearly full. Call it between batches of many observations."""
@@ -150,23 +173,26 @@ class Journal:
         return await self.file.transact(lambda tables: tables.search(search, oldest))
 
     async def run(self) -> None:
-        """Write until canceled, and then record the stop."""
+        """Write until canceled, and then record the stop. Each task restarts alone, so an error records no stop."""
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._mark_running)
-                nursery.start_soon(self._spool_queue)
-                while True:
-                    await self._is_due.wait()
-                    await trio.sleep(RETRY_S if self.failure else BATCH_S)
-                    if not self.failure:
-                        await self.save_actions()
-                        await self._spool_routine_actions()
-                    if self._needs_transaction():
-                        await self.flush()
-                    else:
-                        self._is_due = trio.Event()
+                self.supervisor.start(nursery, self._mark_running)
+                self.supervisor.start(nursery, self._spool_queue)
+                await self.supervisor.supervise(self._write_when_due)
         finally:
             await self._record_stop()
+
+    async def _write_when_due(self) -> None:
+        while True:
+            await self._is_due.wait()
+            await trio.sleep(RETRY_S if self.failure else BATCH_S)
+            if not self.failure:
+                await self.save_actions()
+                await self._spool_routine_actions()
+            if self._needs_transaction():
+                await self.flush()
+            else:
+                self._is_due = trio.Event()
 
     async def _spool_routine_actions(self) -> None:
         """Spare a deploy a transaction for each registration. What stays unsaved here gets one."""
@@ -193,7 +219,8 @@ class Journal:
 
     async def _spool(self, stopped_at: float | None = None) -> bool:
         """Append the unsaved entries, with the lock held. Return False if they need a transaction instead."""
-        with suppress(Exception):  # the transaction reports the error if it fails too
+        # After a disk error, the transaction reports it if it fails too.
+        with self.supervisor.contain(__name__), suppress(StoreError, OSError):
             return self._can_spool() and await self.file.save_queue(self._queue.copy(), stopped_at)
         return False
 
@@ -202,6 +229,10 @@ class Journal:
         stopped_at = wall_time()
         with trio.CancelScope(shield=True):
             async with self._lock:
+                if self._crash is not None:  # only a transaction can store the cause
+                    await self._spool()
+                    await self._flush()
+                    return
                 began = trio.current_time()
                 is_saved = await self._spool(stopped_at)
                 if not is_saved or trio.current_time() - began < SLOW_APPEND_S:
@@ -241,21 +272,29 @@ class Journal:
     async def _flush(self, stopped_at: float | None = None) -> None:
         if self._is_due.is_set():  # otherwise `run` is waiting for this event
             self._is_due = trio.Event()
-        try:
-            await self._write(stopped_at)
-        except Exception as error:  # nothing that happens to the journal may stop the node
+        failure = await self._try_write(stopped_at)
+        if failure:
             self._is_due.set()
             self.failure_count += 1
-            if not self.failure:
-                _log.warning("cannot write the journal: %s", error, exc_info=not isinstance(error, StoreError))
-            self.failure = str(error) or repr(error)
-        else:
-            if self.failure:
-                _log.info("the journal is being written again")
-            self.failure = ""
+        elif self.failure:
+            _log.info("the journal is being written again")
+        self.failure = failure
         self._written.set()
         self._written = trio.Event()
         self._capacity_deadline = inf
+
+    async def _try_write(self, stopped_at: float | None) -> str:
+        """Write, and return the reason if that fails. Nothing that happens to the journal may stop the node."""
+        failure = BUG
+        with self.supervisor.contain(__name__):
+            try:
+                await self._write(stopped_at)
+                failure = ""
+            except (StoreError, OSError) as error:
+                if not self.disk_failure:
+                    _log.warning("cannot write the journal: %s", error)
+                failure = str(error) or repr(error)
+        return failure
 
     async def _write(self, stopped_at: float | None) -> None:
         batch = self._queue.copy()
@@ -265,35 +304,35 @@ class Journal:
         retention = self._retention()
         now = wall_time()
         uptime_s = self._uptime_s()
+        crash = self._crash
 
-        def write(tables: Tables) -> dict[str, list[str]]:
-            earlier = self.earlier_services
+        def write(tables: Tables) -> tuple[dict[str, list[str]], Crash | None, int]:
             if self._is_start_written:
                 tables.advance_clock(uptime_s - self._written_at)
+                skipped_count = 0
+                earlier = self.earlier_services
+                last_crash = self.last_crash
             else:
-                spool = self.file.spool
-                spool.create()
-                # Read the spool before SQLite takes a lock.
-                spooled = spool.read()
-                spooled_stop = spool.read_stop()
-                tables.advance_clock(uptime_s - self._written_at)
-                tables.observe(spooled, retention)
-                if spooled_stop is not None:
-                    tables.set_run(spooled_stop)
+                skipped_count = self._close_last_run(tables, retention, uptime_s)
                 earlier = tables.unobserved_services(None)
-                if last_run := tables.last_run():
-                    tables.add([self._describe_downtime(*last_run)])
+                last_crash = tables.latest_crash()
             tables.set_run(stopped_at)
-            tables.observe(batch, retention)
+            if crash is not None:
+                tables.set_crash(crash)
+            skipped_count += self._observe(tables, batch, retention)
             tables.add(list(gaps.values()))
-            if settled is not None:
+            if skipped_count:
+                text = f"dropped {skipped_count:,} of its entries because of an internal error"
+                tables.add([Entry(AGENT, now, "journal-gap", self._node_name, text, until=now)])
+            elif settled is not None:
                 epoch, failed = settled
                 tables.remove_missing(epoch, failed, now)
                 earlier = tables.unobserved_services(epoch)
             tables.evict(retention, now)
-            return earlier
+            return earlier, last_crash, skipped_count
 
-        self.earlier_services = await self.file.transact(write)
+        self.earlier_services, self.last_crash, skipped_count = await self.file.transact(write)
+        self.dropped_count += skipped_count
         self._is_start_written = True
         self._written_at = uptime_s
         del self._queue[: len(batch)]
@@ -302,10 +341,37 @@ class Journal:
         if self._settled is settled:
             self._settled = None
 
-    def _describe_downtime(self, stopped_at: float | None) -> Entry:
+    def _close_last_run(self, tables: Tables, retention: Retention, uptime_s: float) -> int:
+        """Store what the last run left in the spool, and the downtime since. Returns as `_observe`."""
+        spool = self.file.spool
+        spool.create()
+        # Read the spool before SQLite takes a lock.
+        spooled = spool.read()
+        spooled_stop = spool.read_stop()
+        tables.advance_clock(uptime_s - self._written_at)
+        skipped_count = self._observe(tables, spooled, retention)
+        if spooled_stop is not None:
+            tables.set_run(spooled_stop)
+        if last_run := tables.last_run():
+            tables.add([self._describe_downtime(*last_run, tables.crash_of_last_run())])
+        return skipped_count
+
+    def _observe(self, tables: Tables, observations: list[Observation], retention: Retention) -> int:
+        """Return how many observations were skipped. One that hits a bug must not block the others for good."""
+        if self.failure == BUG:
+            return tables.observe_skipping_bugs(observations, retention)
+        tables.observe(observations, retention)
+        return 0
+
+    def _describe_downtime(self, stopped_at: float | None, crash: Crash | None) -> Entry:
         text = "was not running after a shutdown"
-        if stopped_at is None:
+        reason = ""
+        if crash is not None:
+            stopped_at = crash.at
+            text = "was not running after an internal error"
+            reason = crash.cause
+        elif stopped_at is None:
             stopped_at = self.file.found_modified_at or self._started_at
             text = f"was not running: it crashed, was killed or lost power within {TOUCH_S:g} s of this time"
         since = min(stopped_at, self._started_at)
-        return Entry(AGENT, since, "agent-down", self._node_name, text, until=self._started_at)
+        return Entry(AGENT, since, "agent-down", self._node_name, text, reason=reason, until=self._started_at)

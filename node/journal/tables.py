@@ -29,6 +29,7 @@ from shoal.node.journal.entry import (
     BUDGETS,
     MEMBER,
     Budget,
+    Crash,
     Entry,
     Observation,
     Page,
@@ -87,6 +88,36 @@ class Tables:
         """Store when this run stopped, or with None that it is running."""
         self._execute("INSERT OR REPLACE INTO run (rowid, stopped_at) VALUES (1, ?)", (stopped_at,))
 
+    def set_crash(self, crash: Crash) -> None:
+        """Store that an internal error has ended this run.
+
+        Older releases ignore these columns and see a run that never stopped. Any release's `set_run` clears them.
+        """
+        if not self._has_crash_columns():
+            self._execute("ALTER TABLE run ADD COLUMN crashed_at REAL")
+            self._execute("ALTER TABLE run ADD COLUMN cause TEXT")
+        self._execute("UPDATE run SET stopped_at = NULL, crashed_at = ?, cause = ?", (crash.at, crash.cause))
+
+    def crash_of_last_run(self) -> Crash | None:
+        """Return the internal error that has ended the last run, if one did."""
+        if not self._has_crash_columns():
+            return None
+        is_valid = "typeof(crashed_at) = 'real' AND typeof(cause) = 'text'"
+        row = self._execute(f"SELECT crashed_at, CAST(cause AS BLOB) FROM run WHERE {is_valid}").fetchone()
+        return None if row is None else Crash(row[0], row[1].decode(errors="replace"))
+
+    def _has_crash_columns(self) -> bool:
+        return bool(self._execute("SELECT 1 FROM pragma_table_info('run') WHERE name = 'cause'").fetchone())
+
+    def latest_crash(self) -> Crash | None:
+        """Return the latest crash that the history has."""
+        is_crash = "json_extract(body, '$.event') = 'agent-down' AND json_extract(body, '$.reason') IS NOT NULL"
+        for key, body in self._select(f"FROM {AGENT.table} WHERE {is_crash} ORDER BY id DESC LIMIT 1"):
+            until = body.get("until")
+            if isinstance(until, float):
+                return Crash(_time_of(key), str(body["reason"]), until)
+        return None
+
     def advance_clock(self, elapsed_s: float) -> None:
         """Add running time to the retention clock."""
         self._execute("UPDATE usage SET whole_since = ? WHERE name = 'clock'", (self._read_clock() + elapsed_s,))
@@ -106,6 +137,24 @@ class Tables:
         """Update the baseline, and add an entry for each observation that is news."""
         for start in range(0, len(observations), CHUNK_MAX):
             self._observe_chunk(observations[start : start + CHUNK_MAX], retention)
+
+    def observe_skipping_bugs(self, observations: Sequence[Observation], retention: Retention) -> int:
+        """Like `observe`, but find the observations that raise an error by bisection. Return how many were skipped."""
+        self._execute("SAVEPOINT observations")
+        try:
+            self.observe(observations, retention)
+        except Exception as error:  # the supervisor has logged the error of the attempt that led here
+            if getattr(error, "sqlite_errorcode", None) is not None:  # the fault is not in an observation
+                raise
+            self._execute("ROLLBACK TO observations")
+            self._execute("RELEASE observations")
+            if len(observations) <= 1:
+                return len(observations)
+            middle = len(observations) // 2
+            halves = observations[:middle], observations[middle:]
+            return sum(self.observe_skipping_bugs(half, retention) for half in halves)
+        self._execute("RELEASE observations")
+        return 0
 
     def _observe_chunk(self, observations: Sequence[Observation], retention: Retention) -> None:
         keys = {seen.subject: _subject_key(seen.subject) for seen in observations if seen.subject}

@@ -11,31 +11,17 @@ import trio
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.journal import journal as module
-from shoal.node.journal.entry import ADMIN, BUDGETS, CHECK, MEMBER, ROUTINE, Entry, Observation, Retention, Search
-from shoal.node.journal.file import JournalFile
-from shoal.node.journal.journal import Journal
+from shoal.node.journal.entry import ADMIN, BUDGETS, CHECK, MEMBER, ROUTINE, Entry, Observation, Search
 from shoal.node.runtime.host import Host
+from tests.node.journal.harness import MIB, add, read, start
 from tests.support.polling import until
 
-MIB = 1 << 20
 MONTH_S = 30 * 86_400
 
 
 @pytest.fixture
 def path(tmp_path):
     return tmp_path / "journal.db"
-
-
-def start(path, age_s=3_600, size=MIB):
-    return Journal(JournalFile(path, "n1"), "n1", lambda: Retention(age_s, size))
-
-
-def add(journal, budget, name, age_s=0, **fields):
-    journal.record(Observation(Entry(budget, time.time() - age_s, "event", name, "text", **fields)))
-
-
-async def read(journal, kind, field="name", **search):
-    return [entry.get(field) for entry in (await journal.search(Search([kind], 1_000, **search))).entries]
 
 
 @pytest.mark.slow
