@@ -117,6 +117,8 @@ tests:
       - {series: 'shoal_finding{job="shoal", instance="b", kind="udp-blocked"}', values: '0x20 1 0x319'}
       - {series: 'shoal_finding{job="shoal", instance="a", kind="disk-failing"}', values: '0x40 1x300'}
       - {series: 'shoal_finding{job="shoal", instance="b", kind="disk-failing"}', values: '0x20 1 0x319'}
+      - {series: 'shoal_finding{job="shoal", instance="a", kind="internal-error"}', values: '0x40 1x300'}
+      - {series: 'shoal_finding{job="shoal", instance="b", kind="internal-error"}', values: '0x40 1x300'}
       - {series: 'shoal_finding{job="shoal", instance="a", kind="webhook-backlog"}', values: '0x40 1x300'}
       - {series: 'shoal_finding{job="shoal", instance="b", kind="webhook-backlog"}', values: '0x20 1 0x319'}
       - {series: 'shoal_finding{job="shoal", instance="a", kind="token-expiring"}', values: '0x40 1x300'}
@@ -172,6 +174,16 @@ tests:
               runbook: >-
                 The disk is probably almost full; `shoal status` shows the error. The node keeps running, but its
                 history will have a gap.
+      - {eval_time: 6m, alertname: ShoalInternalError, exp_alerts: []}
+      - eval_time: 80m
+        alertname: ShoalInternalError
+        exp_alerts:
+          - exp_labels: {job: shoal, kind: internal-error, severity: warning}
+            exp_annotations:
+              summary: "A member has run into a bug in Shoal (internal-error)"
+              runbook: >-
+                `shoal status` names the member and the error. Report the bug, with the traceback from that member's
+                log. The alert resolves an hour after the last error.
       - {eval_time: 6m, alertname: ShoalWebhookBacklog, exp_alerts: []}
       - eval_time: 80m
         alertname: ShoalWebhookBacklog

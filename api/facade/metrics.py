@@ -47,7 +47,7 @@ def measure(node: Node) -> tuple[Metric, ...]:
     """Collect all metrics of a node."""
     return (
         *_identity(node), *_membership(node), *_services(node), *_license(node), *_engine(node), *_storage(node),
-        *_traffic(node), *_user_events(node), *_unicast(node), *_logging(),
+        *_traffic(node), *_user_events(node), *_unicast(node), *_logging(), *_bugs(node),
     )  # fmt: skip
 
 
@@ -380,13 +380,31 @@ def _storage(node: Node) -> tuple[Metric, ...]:
         counter("shoal_journal_failures_total", "Failed writes to the journal.", node.history.failure_count),
         counter(
             "shoal_journal_dropped_total",
-            "Journal entries that were dropped because too many were waiting to be written.",
+            "Journal entries that were dropped because too many were waiting to be written, or because of a bug.",
             node.history.dropped_count,
         ),
         gauge(
             "shoal_config_reloaded",
             "0 if the last configuration reload was rejected, otherwise 1.",
             node.is_reloaded,
+        ),
+    )
+
+
+def _bugs(node: Node) -> tuple[Metric, ...]:
+    counts = {part: errors.count for part, errors in node.supervisor.errors.items()}
+    crash = node.history.last_crash
+    return (
+        counter_by(
+            "shoal_internal_errors_total",
+            "Internal errors after which the node kept running, by part. A part appears with its first error.",
+            "part",
+            counts,
+        ),
+        gauge(
+            "shoal_last_crash_timestamp_seconds",
+            "Unix time at which an internal error last ended this node, or 0 if its history has no such crash.",
+            0 if crash is None else crash.at,
         ),
     )
 

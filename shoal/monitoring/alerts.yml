@@ -480,6 +480,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its journal"
           runbook: "The disk is probably almost full; `shoal status` shows the error. The node keeps running, but its history will have a gap."
+      # The findings last an hour. A rate of shoal_internal_errors_total would miss each part's first error.
+      - alert: ShoalInternalError
+        expr: >
+          max by (job, cluster, kind) (shoal_finding{kind=~"crashed|internal-error"}) == 1
+          or ignoring (alertname) shoal:held_alerts{alertname="ShoalInternalError"}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A member has run into a bug in Shoal ({{ $labels.kind }})"
+          runbook: "`shoal status` names the member and the error. Report the bug, with the traceback from that member's log. The alert resolves an hour after the last error."
       - alert: ShoalWebhookBacklog
         expr: >
           shoal_finding{kind="webhook-backlog"} == 1

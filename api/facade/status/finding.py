@@ -44,6 +44,8 @@ class Kind(StrEnum):
     CHANGES_DELAYED = "changes-delayed"
     TIMERS_LATE = "timers-late"
     DISK_FAILING = "disk-failing"
+    CRASHED = "crashed"
+    INTERNAL_ERROR = "internal-error"
     WEBHOOK_BACKLOG = "webhook-backlog"
     RELOAD_REJECTED = "reload-rejected"
     CERTIFICATE_EXPIRING = "certificate-expiring"
@@ -96,6 +98,11 @@ ADVICE: Final[dict[str, str]] = {
     Kind.CHANGES_DELAYED: "See `shoal history {member}` for checks that flap, or services that keep being registered.",
     Kind.TIMERS_LATE: "Raise the node's CPU quota, or move other work off its host.",
     Kind.DISK_FAILING: "Free up space or repair the disk. The node then recovers by itself.",
+    Kind.CRASHED: "Report this bug, with the traceback from that member's log. The finding clears after an hour.",
+    Kind.INTERNAL_ERROR: (
+        "Report this bug, with the traceback from that member's log. "
+        "The member keeps running, and the finding clears an hour after the last error."
+    ),
     Kind.WEBHOOK_BACKLOG: "Check the receiver. `shoal logs` on that member shows the error.",
     Kind.RELOAD_REJECTED: "Run `shoal reload` on that member to see the error, and fix it before the next restart.",
     Kind.CERTIFICATE_EXPIRING: (

@@ -39,12 +39,15 @@ BACKLOG_MIN: Final = 1_000
 """Queued events that make a backlog even though deliveries succeed."""
 CATALOG_NOTICE_SHARE: Final = 0.8
 """The catalog is reported from this part of its limit."""
+ERROR_NOTICE_S: Final = 3_600.0
+"""How long a contained error is reported, and a crash once the node has restarted."""
 
 OWN_KINDS: Final = (
     Kind.ISOLATED, Kind.NOT_JOINED, Kind.ADDRESS_UNREACHABLE, Kind.ROTATION_UNFINISHED, Kind.TIMERS_LATE,
     Kind.DISK_FAILING, Kind.WEBHOOK_BACKLOG, Kind.RELOAD_REJECTED, Kind.CERTIFICATE_EXPIRING, Kind.TOKEN_EXPIRING,
     Kind.LICENSE_EXPIRING, Kind.ADDRESS_CONFLICT, Kind.CERTIFICATE_NOT_RENEWED, Kind.CATALOG_FULL,
     Kind.CERTIFICATE_LACKS_ADDRESS, Kind.NO_SIGNER, Kind.CA_NOT_VALID, Kind.CHANGES_MISSING, Kind.CHANGES_DELAYED,
+    Kind.CRASHED, Kind.INTERNAL_ERROR,
 )  # fmt: skip
 
 
@@ -73,6 +76,7 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
     problems = chain(
         _membership(node, facade),
         _changes(node),
+        _bugs(node, now),
         _operation(node, facade),
         _authority(node, facade, now),
         _renewal(facade, now),
@@ -138,8 +142,22 @@ def _changes(node: Node) -> Iterator[Problem]:
         yield _problem(Kind.CHANGES_DELAYED, text)
 
 
+def _bugs(node: Node, now: float) -> Iterator[Problem]:
+    """Report recent internal errors. The texts have no counts or times, so that those of several members merge."""
+
+    def is_recent(at: float) -> bool:
+        return abs(now - at) < ERROR_NOTICE_S  # the clock may have been set back
+
+    crash = node.history.last_crash
+    if crash is not None and is_recent(crash.restarted_at):
+        yield _problem(Kind.CRASHED, f"restarted after an internal error ({crash.cause})")
+    errors = node.supervisor.errors
+    if recent := [f"{one.last_type} in {part}" for part, one in errors.items() if is_recent(one.last_at)]:
+        yield _problem(Kind.INTERNAL_ERROR, f"kept running after an internal error ({list_names(recent)})")
+
+
 def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
-    if failure := node.storage_failure or node.history.failure:
+    if failure := node.storage_failure or node.history.disk_failure:
         yield _problem(Kind.DISK_FAILING, failure, is_critical=bool(node.storage_failure))
     if node.membership.facts.is_full:
         yield _problem(Kind.CATALOG_FULL, "the catalog is full, so instances are missing", is_critical=True)

@@ -8,6 +8,7 @@ import trio
 
 from shoal import Config, open_node
 from shoal.agent.handler_loader import Handlers
+from shoal.api.facade.metrics import measure
 from shoal.api.facade.status import self_check, survey
 from shoal.node.storage.error import StoreError
 from shoal.node.transport import driver
@@ -235,3 +236,18 @@ async def test_node_that_left_is_a_problem_only_to_itself(nodes):
     await nodes["n3"].leave(stay=True)
     await nodes.expect("not-joined", on="n3")
     await nodes.expect()
+
+
+async def test_contained_error(nodes, monkeypatch):  # contained_errors
+    node = await nodes.three()
+    for _ in range(2):
+        with node.supervisor.contain("shoal.node.journal.recorder"):
+            raise KeyError("secret")
+    finding = str(await nodes.expect("internal-error"))
+    assert "KeyError in journal.recorder" in finding
+    assert "secret" not in finding
+    (counter,) = (metric for metric in measure(node) if metric.name == "shoal_internal_errors_total")
+    assert [(sample.labels, sample.value) for sample in counter.samples] == [({"part": "journal.recorder"}, 2)]
+
+    monkeypatch.setattr(self_check, "ERROR_NOTICE_S", 0)
+    assert not (await node.status())["findings"]

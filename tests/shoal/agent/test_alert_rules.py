@@ -95,6 +95,8 @@ ALERTS = {
     Kind.CHANGES_DELAYED: ("ChangesLate", []),
     Kind.TIMERS_LATE: ("TimersLate", LATE),
     Kind.DISK_FAILING: ("StateNotStored", series("shoal_state_stored", "0")),
+    Kind.CRASHED: ("InternalError", []),
+    Kind.INTERNAL_ERROR: ("InternalError", []),
     Kind.WEBHOOK_BACKLOG: ("WebhookBacklog", []),
     Kind.RELOAD_REJECTED: ("ReloadRefused", series("shoal_config_reloaded", "0")),
     Kind.CERTIFICATE_EXPIRING: ("CertificateExpires", series("shoal_certificate_expires_seconds", "9")),
