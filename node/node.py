@@ -228,6 +228,8 @@ class Node:
                     with self._lifetime.call():
                         await self.event_log.wait_above(index, wanted)
                 except NodeEnded:
+                    if self._lifetime.crash is not None:
+                        raise
                     return
             batch = self.event_log.since(index, kinds=wanted)
             index = self.event_log.last_index(wanted)

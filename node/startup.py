@@ -14,18 +14,21 @@ from shoal.node.cluster.enrollment import enroll
 from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.cluster.operator_key import operator_key
+from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import inherit_settings
 from shoal.node.exposed_files import warn_about_exposed_files
 from shoal.node.node import Node
 from shoal.node.process import log_queue
+from shoal.node.process.crash import describe_crash
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.node.process.inherited_loop import close_event_loop_in_children
 from shoal.node.process.keyboard_interrupt import protect_tasks
-from shoal.node.process.lifetime import NodeEnded
+from shoal.node.process.lifetime import Lifetime
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.process.service_nursery import open_service_nursery
 from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_thread, wall_time
+from shoal.node.storage.error import StoreError
 from shoal.node.storage.secret_file import is_placeholder
 from shoal.node.storage.state import Enrollment, State, open_state
 from shoal.node.storage.store import Store
@@ -86,34 +89,51 @@ async def run_node(
 ) -> AsyncIterator[N]:
     """Start a node, call `prepare` with the nursery of its tasks, and join in the background.
 
-    A single exception propagates without its group.
+    A single exception propagates without its group. A crash becomes `NodeEnded`, unless the block raises an error too.
     """
     reject_green_threads()
     close_event_loop_in_children()
+    lifetime = Lifetime()  # until the node exists
     only: BaseException
     try:
         async with _start(config, node_type, serves_http) as started, trio.open_nursery() as nursery:
             node = cast(N, started.node)
+            lifetime = node._lifetime
             if prepare is not None:
                 await prepare(node, started.nursery)
             protect_tasks(started.nursery)
             protect_tasks(started.journal_nursery)
             # These two end the block with an error, and the node's tasks must survive that.
-            nursery.start_soon(node.run_seeds)
-            nursery.start_soon(node._lifetime.raise_when_ended)
+            nursery.start_soon(_run_seeds, node)
+            nursery.start_soon(lifetime.raise_when_ended)
             try:
                 yield node
             finally:
                 nursery.cancel_scope.cancel()
         return
-    except BaseExceptionGroup as group:
-        only = lone_error(group.split(_is_result_of_crash)[1] or group)
+    except (Exception, BaseExceptionGroup) as raised:
+        only = _choose_error(raised, lifetime)
     raise only
 
 
-def _is_result_of_crash(error: BaseException) -> bool:
-    """Return whether a call has failed because a task crashed. The crash is then in the same group."""
-    return isinstance(error, NodeEnded) and error.__cause__ is not None
+async def _run_seeds(node: Node) -> None:
+    with node._lifetime.crash_on_error(JoinRefused):
+        await node.run_seeds()
+
+
+def _choose_error(raised: BaseException, lifetime: Lifetime) -> BaseException:
+    """Return what a node's block raises, given the errors of the block and of the node's tasks."""
+    if lifetime.crash is None:
+        return lone_error(raised)
+
+    def is_replaced(error: BaseException) -> bool:
+        return lifetime.is_part_of_crash(error) or isinstance(error, trio.Cancelled)
+
+    _, blocks_own = BaseExceptionGroup("", [raised]).split(is_replaced)
+    if blocks_own is not None:
+        return lone_error(blocks_own)
+    is_documented = isinstance(lifetime.crash, InvalidRequest | StoreError)  # programs catch these by their class
+    return lifetime.crash if is_documented else lifetime.closed_error()
 
 
 @asynccontextmanager
@@ -149,6 +169,7 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
 
     state = await open_state(config.data_dir, key_file, redeem_token)
     config = config.replace(data_dir=state.data_dir)
+    lifetime = Lifetime()  # until the node exists
     try:
         warn_about_exposed_files(config)
         if state.inheritance is not None:
@@ -158,8 +179,11 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
             advertised = advertise_address(datagrams.address, config.advertise)
             node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token, serves_http)
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
-            close = node._lifetime.close
-            async with _open_journal_nursery(state, close) as journal_nursery, open_service_nursery(close) as nursery:
+            lifetime = node._lifetime
+            async with (
+                _open_journal_nursery(node, state) as journal_nursery,
+                open_service_nursery(lifetime.close) as nursery,
+            ):
                 node.supervisor.start(nursery, REPEATS.run)
                 await node.run_components(nursery, stream_listener, journal_nursery)
                 try:
@@ -169,14 +193,20 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
                         state.store.abandon_start()
                     raise
                 finally:
-                    node.messaging.events.send_queued()
-                    close()
+                    with lifetime.cleanup():
+                        node.messaging.events.send_queued()
+                    lifetime.close()
     finally:
-        await state.aclose()
-        REPEATS.report(is_last=True)
-        if not log_queue.is_flushed():
-            with trio.CancelScope(shield=True):  # other nodes may share this event loop, so wait in a thread
-                await run_in_thread(log_queue.flush)
+        with lifetime.cleanup():
+            await state.aclose()
+        await _flush_log()
+
+
+async def _flush_log() -> None:
+    REPEATS.report(is_last=True)
+    if not log_queue.is_flushed():
+        with trio.CancelScope(shield=True):  # other nodes may share this event loop, so wait in a thread
+            await run_in_thread(log_queue.flush)
 
 
 def _choose_bind(config: Config, state: State) -> Address:
@@ -188,14 +218,18 @@ def _choose_bind(config: Config, state: State) -> Address:
 
 
 @asynccontextmanager
-async def _open_journal_nursery(state: State, on_crash: Callable[[BaseException], None]) -> AsyncIterator[trio.Nursery]:
+async def _open_journal_nursery(node: Node, state: State) -> AsyncIterator[trio.Nursery]:
     """Open a nursery whose tasks stop while the state is written, so that the two files' last fsyncs overlap."""
-    async with open_service_nursery(on_crash) as nursery:
+    lifetime = node._lifetime
+    async with open_service_nursery(lifetime.close) as nursery:
         try:
             yield nursery
         finally:
+            if lifetime.crash is not None:
+                node.history.record_crash(describe_crash(lifetime.crash))
             nursery.cancel_scope.cancel()
-            await state.checkpoint()
+            with lifetime.cleanup():
+                await state.checkpoint()
 
 
 async def _make_node(

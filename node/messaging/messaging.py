@@ -43,6 +43,8 @@ class Messaging:
 
     def _close(self) -> None:
         for responder in list(self.responders.responders):
+            if error := self._lifetime.crash_error():
+                responder.fail(error)
             responder.close()
         for query in list(self.asker.open.values()):
             query.fail(self._lifetime.closed_error())

@@ -319,11 +319,16 @@ class State:
     async def aclose(self) -> None:
         """Write what is queued and close. Before `commit_start`, this rolls back the whole start."""
         with trio.CancelScope(shield=True):
-            await self._write_last()
             try:
-                self.store.close()
-            except StoreError as error:
-                _log.error("could not save state at shutdown: %s", error)
+                await self._write_last()
+            finally:  # a program whose node has crashed may start another in the same directory
+                self._close_store()
+
+    def _close_store(self) -> None:
+        try:
+            self.store.close()
+        except StoreError as error:
+            _log.error("could not save state at shutdown: %s", error)
 
 
 def surviving_changes(

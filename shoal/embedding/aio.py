@@ -63,7 +63,11 @@ class Cluster(BaseCluster):
         return await self.start()
 
     async def __aexit__(self, *raised: *Raised) -> None:
-        """Leave the cluster, and stop. The members learn whether an error has ended the block."""
+        """Leave the cluster, and stop. The members learn whether an error has ended the block.
+
+        Raises:
+            NodeEnded: the node has crashed, and the block is not raising an exception of its own.
+        """
         try:
             with suppress(NodeEnded):
                 if any(map(is_error, raised)):
@@ -71,6 +75,7 @@ class Cluster(BaseCluster):
                 await self.leave()  # a subclass may extend it
         finally:
             await self.close()
+        self._engine.check_exit(raised)
 
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # unlike a cancel, it gives a reason
         """Wait until another member is alive, and the first sync has shown who else is.
@@ -367,6 +372,7 @@ class Changes(BaseChanges, AsyncIterator[T | Lost], Generic[T]):
             if (item := self._subscription.take()) is not None:
                 return cast("T | Lost", item)
             if is_over:
+                self._subscription.check_end()
                 raise StopAsyncIteration
             await self._news.wait()
 

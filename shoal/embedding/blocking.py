@@ -65,7 +65,11 @@ class Cluster(BaseCluster):
         return self.start()
 
     def __exit__(self, *raised: *Raised) -> None:
-        """Leave the cluster, and stop. The members learn whether an error has ended the block."""
+        """Leave the cluster, and stop. The members learn whether an error has ended the block.
+
+        Raises:
+            NodeEnded: the node has crashed, and the block is not raising an exception of its own.
+        """
         try:
             with suppress(NodeEnded):
                 if any(map(is_error, raised)):
@@ -73,6 +77,7 @@ class Cluster(BaseCluster):
                 self.leave()  # a subclass may extend it
         finally:
             self.close()
+        self._engine.check_exit(raised)
 
     def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:
         """Wait until another member is alive, and the first sync has shown who else is.
@@ -426,6 +431,7 @@ class Changes(BaseChanges, Generic[T]):
             if (item := self._subscription.take()) is not None:
                 return cast("T | Lost", item)
             if is_over:
+                self._subscription.check_end()
                 raise StopIteration
             if not _wait(self._news, deadline):
                 return None

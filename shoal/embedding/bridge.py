@@ -5,7 +5,7 @@ A subclass decides where that loop runs: in a background thread (`engine_thread`
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
@@ -73,7 +73,8 @@ class Bridge(ABC):
         try:
             self._run_soon(partial(self._begin, function, future))
         except trio.RunFinishedError:
-            raise NodeEnded(self._reason) from None
+            error = self._ended_error()
+            raise error from error.__cause__
         return future
 
     def submit_sync(self, function: Callable[[Node], T]) -> Future[T]:
@@ -119,9 +120,23 @@ class Bridge(ABC):
     def check(self) -> trio.lowlevel.TrioToken:
         """Raise `NodeEnded` unless the node is running in this process; return the token of its event loop."""
         self.check_process()
-        if self._token is None or self._node is None or self._is_over:
-            raise NodeEnded(self._reason if self._is_over else NOT_STARTED)
+        if self._is_over or self._crash_error():
+            raise self._ended_error()
+        if self._token is None or self._node is None:
+            raise NodeEnded(NOT_STARTED)
         return self._token
+
+    def check_exit(self, raised: Iterable[object]) -> None:
+        """Raise `NodeEnded` if the node has crashed, unless the arguments of `__exit__` hold the block's own error."""
+        is_raising = any(one is not None for one in raised)
+        if not is_raising and (error := self._crash_error()):
+            raise error
+
+    def _crash_error(self) -> NodeEnded | None:
+        return None if self._node is None else self._node._lifetime.crash_error()
+
+    def _ended_error(self) -> NodeEnded:
+        return self._crash_error() or NodeEnded(self._reason)
 
     def _check_caller(self) -> None:
         self.check()
@@ -144,10 +159,10 @@ class Bridge(ABC):
         self._is_over = True
         if not self._started.done():
             self._started.set_exception(NodeEnded(self._reason))
-        self.view.end()
+        self.view.end(self._crash_error())
         for future in [*self._pending]:
             if self._is_awaited(future):
-                future.set_exception(NodeEnded(self._reason))
+                future.set_exception(self._ended_error())
 
     def start_soon(self, function: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """Start a task that runs until it returns or the node stops. An exception in it stops the node."""

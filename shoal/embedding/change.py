@@ -3,6 +3,7 @@
 import threading
 from collections import deque
 from collections.abc import Callable
+from copy import copy
 from dataclasses import dataclass
 from typing import Self
 
@@ -63,6 +64,7 @@ class Subscription:
         self._lock = threading.Lock()
         self._buffer: deque[Buffered] = deque(maxlen=held_max)
         self._lost_count = 0
+        self._error: Exception | None = None
         self.is_over = False
         """Whether the node has stopped."""
         self.includes_local = False
@@ -82,10 +84,16 @@ class Subscription:
             self._buffer.clear()
         self._wake()
 
-    def end(self) -> None:
-        """End the reader's iteration once it has drained the buffer."""
+    def end(self, error: Exception | None = None) -> None:
+        """End the reader's iteration once it has drained the buffer, with an error if the node has crashed."""
+        self._error = error
         self.is_over = True
         self._wake()
+
+    def check_end(self) -> None:
+        """Raise the error that was passed to `end`, if there is one."""
+        if self._error is not None:
+            raise copy(self._error)  # each reader gets its own traceback
 
     def take(self) -> Buffered | None:
         """Pop the next item, or return None if the buffer is empty."""

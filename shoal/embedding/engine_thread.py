@@ -19,7 +19,7 @@ from shoal.embedding import process_exit
 from shoal.embedding.bridge import ALREADY_STARTED, Bridge
 from shoal.embedding.exit_cause import is_exiting_on_error
 from shoal.embedding.temporary import temporary_directory
-from shoal.embedding.trio_node import open_ignoring_signals
+from shoal.embedding.trio_node import Node, open_ignoring_signals
 from shoal.node.config.config import Config
 from shoal.node.process.green_threads import reject_green_threads
 from shoal.protocol.wire.statement import NAME_LENGTH_MAX
@@ -126,9 +126,14 @@ class EngineThread(Bridge):
                 self._temporary_directory = stack.enter_context(temporary_directory())
                 config = self._configure(config, self._temporary_directory)
             opened = open_ignoring_signals(config, serve_http=self._serve_http)
-            async with opened as node, trio.open_nursery() as nursery:
-                self._attach(node, nursery)
-                try:
-                    await trio.sleep_forever()
-                finally:
-                    self._nursery = None  # from now on, `_main` fails any pending call
+            async with opened as node:
+                with node._lifetime.crash_on_error():
+                    await self._serve_calls(node)
+
+    async def _serve_calls(self, node: Node) -> None:
+        async with trio.open_nursery() as nursery:
+            self._attach(node, nursery)
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._nursery = None  # from now on, `_main` fails any pending call

@@ -16,6 +16,7 @@ from typing import Generic, Self, TypeVar
 
 from shoal.embedding.bridge import Bridge
 from shoal.node.node import Node, NodeEnded
+from shoal.node.process.lifetime import is_crash
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -82,7 +83,7 @@ class Feed(Generic[T]):
 
         Raises:
             StopAsyncIteration: the source has ended, the feed is closed or the node has stopped.
-            NodeEnded: this process is a fork, or the node stopped before the end of a finite feed.
+            NodeEnded: this process is a fork, the node has crashed, or it stopped before the end of a finite feed.
         """
         self._engine.check_process()  # before the lock, which another thread may have held during the fork
         with self._lock:
@@ -97,6 +98,8 @@ class Feed(Generic[T]):
                     self._pending = None
                     self._batch.extend(pending.result())
             except Exception as error:
+                if is_crash(error):  # the feed stays open, so that later reads and other readers fail too
+                    raise
                 self.close()
                 if self._is_finite or not isinstance(error, NodeEnded):
                     raise

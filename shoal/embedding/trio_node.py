@@ -108,6 +108,7 @@ async def open_node(config: Config, *, serve_http: bool = False) -> AsyncIterato
         StoreError: if the data directory cannot be used.
         JoinRefused: if every seed permanently rejects this node and it knows no other member.
         NodeEnded: if the node cannot continue, for example because a copy of its data directory is in use.
+            After an internal error, that error is the `__cause__`.
         RuntimeError: if gevent or eventlet has patched the standard library.
     """
     with ExitStack() as stack:
@@ -147,7 +148,7 @@ class Node(BaseNode):
     other Trio objects, a node is not thread-safe.
 
     Once the node has stopped, reads such as `members` and `instances` return its last state, iterators end after what
-    they have received, and other calls raise `NodeEnded`.
+    they have received, and other calls raise `NodeEnded`. After a crash, iterators raise it too.
 
     Attributes:
         config: The node's `Config`.
@@ -452,9 +453,9 @@ class Node(BaseNode):
     def _current_view(self) -> MembersView:
         self._lifetime.require_open()
         if self._view is None:
-            self._view = MembersView()
+            view = self._view = MembersView()
             self._view.start(self.facade)
-            self._lifetime.on_close(self._view.end)
+            self._lifetime.on_close(lambda: view.end(self._lifetime.crash_error()))
             self.supervisor.start(self._nursery, self._view.follow_members, self.facade)
             self.supervisor.start(self._nursery, self._view.follow_catalog, self.facade)
         self._view.catch_up(self.facade)  # so that a new reader gets no earlier change
@@ -513,6 +514,7 @@ class Changes(BaseChanges, AsyncIterator[T | Lost], Generic[T]):
         await trio.lowlevel.checkpoint()
         while (item := self._subscription.take()) is None:
             if self._subscription.is_over:
+                self._subscription.check_end()
                 raise StopAsyncIteration
             await self._readers.park()
         return cast("T | Lost", item)

@@ -31,6 +31,7 @@ class MembersView:
         self._subscriptions: WeakKeyDictionary[Subscription, None] = WeakKeyDictionary()
         """Weak, so that a reader unsubscribes by being garbage collected, and ordered, so that simulations replay."""
         self._is_over = False
+        self._error: Exception | None = None
         self.held_max = HELD_MAX
         """How many changes each new subscription buffers."""
 
@@ -48,7 +49,8 @@ class MembersView:
             raise InvalidRequest("watch() reports members, services and checks: use subscribe() for user events")
         subscription = Subscription(wake, self.held_max, kinds)
         with self._lock:
-            subscription.is_over = self._is_over
+            if self._is_over:
+                subscription.end(self._error)
             self._subscriptions[subscription] = None
         return subscription
 
@@ -147,11 +149,12 @@ class MembersView:
         with self._lock:
             self._subscriptions.clear()
 
-    def end(self) -> None:
-        """End all subscriptions."""
+    def end(self, error: Exception | None = None) -> None:
+        """End all subscriptions, with an error if the node has crashed."""
+        self._error = error
         self._is_over = True
         for subscription in self._readers(MEMBERS | CATALOG):
-            subscription.end()
+            subscription.end(error)
 
     def _readers(self, kinds: Kinds) -> list[Subscription]:
         with self._lock:

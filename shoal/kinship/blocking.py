@@ -50,6 +50,7 @@ class Cluster(run.Base):
 
     def __exit__(self, *raised: *Raised) -> None:
         self.close()
+        self._check_exit(raised)
 
     def join(self, seeds: Iterable[str] | None = None, *, timeout: Timeout = None) -> int:
         """Join through these seeds, or the configured ones, and return how many responded.
@@ -132,7 +133,8 @@ class EventStream(Iterator[Event | None]):
     def __next__(self) -> Event | None:
         while not self._held:
             try:
-                change = next(self._changes)
+                with translated():
+                    change = next(self._changes)
             except StopIteration:
                 self._converter.check_end()
                 raise

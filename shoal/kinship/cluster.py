@@ -47,6 +47,7 @@ class Cluster(run.Base):
     async def __aexit__(self, *raised: *Raised) -> None:
         with suppress(KinshipClosed):
             await self.shut_down()
+        self._check_exit(raised)
 
     async def join(self, seeds: Iterable[str] | None = None) -> int:
         """Join through these seeds, or the configured ones, and return how many responded.
@@ -126,7 +127,9 @@ class EventStream(AsyncIterator[Event]):
 
     async def __anext__(self) -> Event:
         while not self._held:
-            if (change := await anext(self._changes, None)) is None:
+            with translated():
+                change = await anext(self._changes, None)
+            if change is None:
                 self._converter.check_end()
                 raise StopAsyncIteration
             self._held.extend(self._converter.convert(change))

@@ -50,7 +50,7 @@ class KeyringError(KinshipError):
 
 
 class KinshipClosed(KinshipError):
-    """The cluster is closed or has left, or belongs to another process."""
+    """The cluster is closed or has left, or belongs to another process. After a crash, the error is the cause."""
 
 
 @contextmanager
@@ -59,6 +59,6 @@ def translated(invalid: type[Exception] = KinshipError) -> Iterator[None]:
     try:
         yield
     except NodeEnded as ended:
-        raise KinshipClosed(str(ended)) from None
+        raise KinshipClosed(str(ended)) from ended.__cause__
     except InvalidRequest as error:
         raise invalid(str(error)) from None

@@ -130,6 +130,11 @@ class Base:
         if self._engine is not None:
             self._engine.stop()
 
+    def _check_exit(self, raised: Iterable[object]) -> None:
+        if self._engine is not None:
+            with translated():
+                self._engine.check_exit(raised)
+
     # --- in the node's thread -------------------------------------------------------------------
 
     async def _join_at_start(self, node: Node) -> None:

@@ -188,6 +188,8 @@ class Machine:
                     await node.ending.wait()
                     programs.cancel_scope.cancel()
         except (JoinRefused, NodeEnded) as error:
+            if isinstance(error, NodeEnded) and error.__cause__ is not None:  # a crash fails the run
+                raise error.__cause__ from None
             self.exit_error = error
         finally:
             host.disconnect()
