@@ -15,7 +15,7 @@ from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.dialer import Join
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import read_shared_settings
-from shoal.node.config.parse import reported_at
+from shoal.node.config.parse import ConfigError, reported_at
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.process.regular_file import read_start
 from shoal.node.runtime.decoding import decode_text
@@ -80,6 +80,11 @@ class TokenRejected(InvalidRequest):
     may_be_spent = False
     """Whether an earlier attempt was interrupted, perhaps after the issuer had counted the use."""
 
+    def __init__(self, *arguments: object, is_permanent: bool = True) -> None:
+        super().__init__(*arguments)
+        self.is_permanent = is_permanent
+        """False if a later start may succeed with the same token."""
+
 
 async def enroll(config: Config, store: Store, identity: Identity, given: Keyring | None) -> Enrollment | None:
     """Redeem the configured join token, if there is one and the node needs it. `given` is from --key-file.
@@ -112,10 +117,10 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
         return None
     if token is None:
         if cluster_id is None and given is None:
-            raise InvalidRequest("this node has neither a key file nor a join token: provide one of them")
+            raise ConfigError("this node has neither a key file nor a join token: provide one of them")
         return None
     if given is not None and given.cluster_id != token.cluster_id:
-        raise InvalidRequest(f"{config.key_file} and the join token belong to different clusters: remove one of them")
+        raise ConfigError(f"{config.key_file} and the join token belong to different clusters: remove one of them")
 
     if cluster_id == token.cluster_id:
         if _is_needless(config, token, store, identity, inherited, given, lacks_settings=lacks_settings):
@@ -124,7 +129,7 @@ async def enroll(config: Config, store: Store, identity: Identity, given: Keyrin
             return await _redeem_if_possible(config, token, store, identity)
         _log.warning("this node lost its security settings with %s, and needs a valid join token", store.path)
     elif cluster_id is not None and not may_switch_cluster(store):
-        raise InvalidRequest(
+        raise ConfigError(
             f"{store.path.parent} belongs to cluster {format_ulid(cluster_id)}, but the join token is for cluster "
             f"{format_ulid(token.cluster_id)}: remove the token, or use a different --data-dir"
         )
@@ -308,9 +313,12 @@ async def _fetch(name: str, token: JoinToken, identity: Identity, address: Addre
         try:
             result = await _exchange(stream, Initiator(identity, keys, hello, random_bytes, token.issuer))
         except (HandshakeFailed, MalformedMessage) as error:
-            raise TokenRejected(f"the join token cannot be used: {token.address} {_explain(error)}") from None
+            # A failed handshake is not authenticated, and the issuer may return to its address.
+            message = f"the join token cannot be used: {token.address} {_explain(error)}"
+            raise TokenRejected(message, is_permanent=False) from None
     if isinstance(result, Rejection):
-        raise TokenRejected(f"join token {token.id} was rejected: {_REJECTIONS[result]}")
+        message = f"join token {token.id} was rejected: {_REJECTIONS[result]}"
+        raise TokenRejected(message, is_permanent=result is not Rejection.NOT_STORED)
     return result
 
 

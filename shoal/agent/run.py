@@ -13,15 +13,15 @@ from importlib import import_module
 import trio
 
 from shoal.agent.activation import NO_SOCKETS, Inherited, match_sockets, take_sockets
+from shoal.agent.failure import KNOWN_FAILURES, report_failure
 from shoal.agent.handler_loader import Handlers, check_handlers
 from shoal.agent.local_url import url_for_commands
 from shoal.agent.reload import Reloader
 from shoal.api.facade import Facade
 from shoal.api.facade.log import attach_to_log
-from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import BY_KEY, Config
 from shoal.node.journal.actions import requested_via
-from shoal.node.node import Node, NodeEnded
+from shoal.node.node import Node
 from shoal.node.process import log, log_queue
 from shoal.node.process.early_hangup import replay_hangup
 from shoal.node.process.shell import quote_path
@@ -30,14 +30,12 @@ from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.process.systemd import Notifier
 from shoal.node.startup import StartFailed, bring_up
 from shoal.node.storage.data_files import KEY_FILE_NAME
-from shoal.node.storage.error import StoreError
 from shoal.node.storage.http_url import publish_certificate, publish_url
 from shoal.protocol.address import Address, each_address
-from shoal.protocol.error import InvalidRequest, first_error
+from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 
 EXIT_DONE = 0
-EXIT_FAILED = 1
 RESPONSE_GRACE_S = 0.3
 """Delays the exit, so that the response to a leave request can still be sent."""
 FIRST_SYNC_S = 3.0
@@ -65,20 +63,27 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
         import_module("shoal.agent.dns")
     check_handlers(config)
     resume_gc()
-    failure: BaseException | None = None
+    node: Node | None = None
+    failure: ExceptionGroup[Exception] | None = None
     try:
         async with bring_up(config) as node:
-            complete = node.inherit(config)
-            inherited = match_sockets(sockets, complete)
-            await _Agent(node, complete, lambda: node.inherit(reload() if reload else config), inherited).run()
-    except* (InvalidRequest, StoreError, NodeEnded, JoinRefused) as group:
-        failure = first_error(group)
+            with node._lifetime.crash_on_error(*KNOWN_FAILURES):
+                complete = node.inherit(config)
+                inherited = match_sockets(sockets, complete)
+                reread = partial(_reread_config, node, reload or (lambda: config))
+                await _Agent(node, complete, reread, inherited).run()
+    except* Exception as group:
+        failure = group
     if failure is None:
         return EXIT_DONE
-    _log.error("%s", failure)
+    message, code = report_failure(failure, None if node is None else node._lifetime)
     if config.log_json:
-        log.print_error(f"shoal: {escape(str(failure))}")
-    return EXIT_FAILED
+        log.print_error(f"shoal: {escape(message)}")
+    return code
+
+
+def _reread_config(node: Node, load: Callable[[], Config]) -> Config:
+    return node.inherit(load())
 
 
 def _describe_listener(name: str, listener: Address | None, prefix: str = "") -> dict[str, str]:

@@ -27,6 +27,7 @@ WITHOUT_CA = ("0.2.0", "0.3.0")
 CONFIG = "/etc/shoal/shoal.toml"
 GLOBAL_SERVER = "/etc/systemd/resolved.conf.d/shoal.conf"
 """Where the manual of 0.3.0 puts its recipe for systemd-resolved."""
+CRASH_COUNT = 11
 REJOIN_S = 3.0
 """A node that is going to rejoin has done so this long after its start."""
 
@@ -95,6 +96,7 @@ def test_packaged_hosts_from_installation_to_purge(package, hosts):
         reboot(hosts, address)
     stall(hosts, N2)
     recover_from_a_typo(hosts, N3)
+    outlast_a_crash_loop(hosts, N3)
     restore(hosts, N2)
     reinstall(hosts, N3, package)
     assert hosts.ids() == ids
@@ -274,14 +276,30 @@ def stall(hosts, address):
 def recover_from_a_typo(hosts, address):
     with hosts.outage(address):
         hosts.type(address, f"echo 'log_levle = \"info\"' >>{CONFIG}; systemctl restart --no-block shoal")
-        hosts.wait_until("systemd gives up", lambda: hosts.unit(address, "shoal.socket") == "failed")
+        hosts.wait_until("systemd gives up", lambda: hosts.unit(address, "shoal") == "failed")
+        hosts.wait_until("the socket closes", lambda: hosts.unit(address, "shoal.socket") == "inactive")
+        assert hosts.unit(address, "shoal", "NRestarts") == "0"
         assert "log_levle" in hosts.type(address, "journalctl --unit shoal")
 
         hosts.type(address, f"sed -i s/log_levle/log_level/ {CONFIG}")
-        hosts.follow(address, MANUAL, "Recover from a crash loop")
+        hosts.follow(address, MANUAL, "Recover from a failed start")
         assert hosts.unit(address, "shoal.socket") == "active"
     hosts.wait_for_instances()
     assert N1 in hosts.type(address, "dig @127.0.0.1 -p 53 +tcp +short web.service.consul")
+
+
+def outlast_a_crash_loop(hosts, address):
+    """Kill the agent more often than systemd's default or a start limit of ten would allow."""
+
+    def has_restarted_often():
+        hosts[address].run("systemctl", "kill", "--signal=KILL", "--kill-whom=main", "shoal")
+        return int(hosts.unit(address, "shoal", "NRestarts")) > CRASH_COUNT
+
+    with hosts.outage(address):
+        hosts.wait_until("systemd keeps restarting the agent", has_restarted_often)
+        hosts.wait_until("the agent stays up", lambda: hosts.unit(address, "shoal") == "active")
+        assert hosts.unit(address, "shoal.socket") == "active"
+    hosts.wait_for_instances()
 
 
 def restore(hosts, address):

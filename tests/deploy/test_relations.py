@@ -13,7 +13,9 @@ from typing import Any
 
 import pytest
 
+from shoal.agent.failure import PERMANENT_STATUS_VARIABLE
 from shoal.api.http.server.connection import SUPERVISED
+from shoal.cli.agent import BadSetting
 from shoal.node.config.load import load_config
 from tests.deploy.manifest import DEPLOY, KUBERNETES, find_errors, pod_container, pod_environ, read_kind, read_yaml
 from tests.support import ROOT
@@ -129,6 +131,15 @@ def test_every_deployment_protects_join() -> None:
     environs = [dict(word.split("=") for word in line.split()) for line in lines]
     environs += [pod_environ("shoal-0"), read_yaml(DEPLOY / "compose.yaml")["services"]["n1"]["environment"]]
     assert [load_config({}, {"HOME": "/data", **environ}).join_requires_token for environ in environs] == [True] * 4
+
+
+def test_unit_retries_unless_no_restart_can_help() -> None:
+    settings = dict(re.findall(r"^(\w+)=(.*)$", UNIT, re.MULTILINE))
+    (permanent,) = re.findall(rf"\b{PERMANENT_STATUS_VARIABLE}=(\d+)", settings["Environment"])
+    final_codes = [str(BadSetting.exit_code), permanent]
+    assert (settings["Restart"], settings["StartLimitIntervalSec"]) == ("on-failure", "0")
+    assert settings["RestartPreventExitStatus"].split() == final_codes
+    assert "|".join(final_codes) in settings["ExecStopPost"]
 
 
 def test_unit_reloads_with_the_shell_alone() -> None:

@@ -10,8 +10,10 @@ from types import ModuleType
 import pytest
 
 from shoal.agent import run
+from shoal.node.cluster.enrollment import TokenRejected
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config
+from shoal.node.config.parse import ConfigError
 from shoal.node.node import Node, NodeEnded
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
@@ -48,10 +50,35 @@ async def test_known_failure_exits_1_without_a_traceback(
     assert "Traceback" not in captured.out + captured.err
 
 
-async def test_unknown_exception_propagates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unknown_exception_is_logged_with_its_traceback(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setattr(run, "bring_up", _raising(KeyError("a bug")))
-    with pytest.raises(KeyError, match="a bug"):
-        await run.run_agent(Config.local(name="n1", data_dir=tmp_path, http="off"))
+    assert await run.run_agent(Config.local(name="n1", data_dir=tmp_path, http="off")) == 1
+    assert capsys.readouterr().err.count("KeyError: 'a bug'") == 1
+
+
+@pytest.mark.parametrize(
+    ("error", "status", "expected"),
+    [
+        (InvalidRequest("the port is in use"), "78", 1),
+        (StoreError("the disk is full"), "78", 1),
+        (KeyError("a bug"), "78", 1),
+        (JoinRefused("the name is in use", is_permanent=False), "78", 1),
+        (TokenRejected("its issuer's disk is full", is_permanent=False), "78", 1),
+        (JoinRefused("revoked"), "78", 78),
+        (TokenRejected("it has expired"), "78", 78),
+        (ConfigError("the join token is for another cluster"), "78", 78),
+        (NodeEnded("its data directory was copied"), "78", 78),
+        *((JoinRefused("revoked"), invalid, 1) for invalid in ("", "0", "256", "x")),
+    ],
+)
+async def test_a_service_manager_can_tell_the_errors_that_no_restart_cures(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: Exception, status: str, expected: int
+) -> None:
+    monkeypatch.setenv("PERMANENT_FAILURE_STATUS", status)
+    monkeypatch.setattr(run, "bring_up", _raising(error))
+    assert await run.run_agent(Config.local(name="n1", data_dir=tmp_path, http="off")) == expected
 
 
 @pytest.mark.parametrize("http", ["off", "127.0.0.1:0"])
