@@ -1,6 +1,7 @@
 """What an operator and a service manager see when an agent ends on an error."""
 
 import json
+import shutil
 import sys
 
 import pytest
@@ -99,3 +100,14 @@ def test_a_bug_at_startup_is_logged(tmp_path, request):
     assert agent.wait_end(60) == 1
     (record,) = error_records(agent)
     assert "KeyError" in record["exception"]
+
+
+def test_a_copied_identity_is_a_permanent_failure(tmp_path, request, started):
+    original = started(AgentProcess(name="n1", directory=tmp_path))
+    copy = AgentProcess(name="n1", directory=tmp_path / "copy", environ={"PERMANENT_FAILURE_STATUS": "78"})
+    original.kill()
+    shutil.copytree(original.data_dir, copy.data_dir)
+    original.start()
+    request.addfinalizer(copy.kill)
+    copy.spawn(join=[original.gossip])
+    assert copy.wait_end(60) == 78

@@ -4,6 +4,7 @@ import logging
 import subprocess
 import sys
 import time
+from contextlib import suppress
 
 import pytest
 import trio
@@ -13,6 +14,7 @@ from shoal import aio, blocking, kinship
 from shoal.kinship import blocking as kinship_blocking
 from shoal.node.storage.store import Store
 from shoal.protocol.swim.engine import Engine
+from shoal.testing import simulate
 from tests.shoal.embedding.harness import run
 from tests.support.polling import until
 
@@ -200,6 +202,22 @@ def test_asyncio_kinship_raises_its_own_class_with_the_cause(plant, bug):
                 await call()
 
     run(main)
+
+
+@pytest.mark.slow
+def test_a_crash_fails_a_simulation_even_if_the_program_handles_it(plant, bug):
+    async def program(cluster):
+        changes = cluster.watch()
+        cluster.read(plant)
+        with suppress(shoal.NodeEnded):
+            _ = [change async for change in changes]
+
+    async def script(sim):
+        sim.run_asyncio(program)
+        await trio.sleep(5)
+
+    with pytest.raises(KeyError, match=SECRET):
+        simulate(script, 1)
 
 
 @pytest.mark.slow
