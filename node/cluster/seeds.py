@@ -56,10 +56,8 @@ _log = logging.getLogger("shoal.join")
 class JoinRefused(Exception):
     """Raised when every seed has permanently rejected this node and it knows no other member."""
 
-    def __init__(self, *arguments: object, is_permanent: bool = True) -> None:
-        super().__init__(*arguments)
-        self.is_permanent = is_permanent
-        """False if a later start may succeed, for example because a name or a seat has become free."""
+    is_permanent = True
+    """False if a later start may succeed, for example because a name or a seat has become free."""
 
 
 class Seeds:
@@ -215,8 +213,9 @@ class Seeds:
             if self._is_refused_by_all(is_interactive=is_interactive):
                 attempts = [self._refused[seed] for seed in self.seeds if seed in self._refused]
                 reasons = dict.fromkeys(attempt.reason for attempt in attempts)
-                is_permanent = all(attempt.refusal and attempt.refusal.is_final for attempt in attempts)
-                raise JoinRefused("; ".join(reasons), is_permanent=is_permanent)
+                refused = JoinRefused("; ".join(reasons))
+                refused.is_permanent = all(attempt.refusal and attempt.refusal.is_final for attempt in attempts)
+                raise refused
             for seed in self.seeds:
                 if seed in self._final - known:
                     _log.error("join permanently rejected: %s", self._refused[seed].reason)

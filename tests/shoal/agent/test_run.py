@@ -19,6 +19,10 @@ from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 
 
+class _NameInUse(JoinRefused):
+    is_permanent = False
+
+
 def _raising(error: Exception) -> object:
     @asynccontextmanager
     async def bring_up(config: Config) -> AsyncIterator[Node]:
@@ -64,7 +68,7 @@ async def test_unknown_exception_is_logged_with_its_traceback(
         (InvalidRequest("the port is in use"), "78", 1),
         (StoreError("the disk is full"), "78", 1),
         (KeyError("a bug"), "78", 1),
-        (JoinRefused("the name is in use", is_permanent=False), "78", 1),
+        (_NameInUse("the name is in use"), "78", 1),
         (TokenRejected("its issuer's disk is full", is_permanent=False), "78", 1),
         (JoinRefused("revoked"), "78", 78),
         (TokenRejected("it has expired"), "78", 78),
