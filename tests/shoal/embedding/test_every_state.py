@@ -194,8 +194,10 @@ async def _trio_node(state, config):
         elif state == "ended":
             node.end("the program said so")
             await exited.wait()
-        yield node, exiting.set
-        exiting.set()
+        try:
+            yield node, exiting.set
+        finally:  # a failed assertion must not wait for the shielded block
+            exiting.set()
 
 
 async def _crash():
@@ -231,7 +233,12 @@ def test_trio_node(state, name):
 
         if is_closed:
             assert trio.current_time() == began
-            assert error is None if name in READS else (isinstance(error, shoal.NodeEnded) or name in CLOSERS)
+            is_iterator_after_crash = state == "crashed" and name in WAIT_FOR_AN_EVENT
+            if is_iterator_after_crash:
+                assert isinstance(error, shoal.NodeEnded)
+                assert isinstance(error.__cause__, ZeroDivisionError)
+            else:
+                assert error is None if name in READS else (isinstance(error, shoal.NodeEnded) or name in CLOSERS)
             assert not node.is_live()
         elif scope.cancelled_caught:
             assert name in WAIT_FOR_AN_EVENT
