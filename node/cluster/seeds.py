@@ -198,10 +198,10 @@ class Seeds:
         self.started.set()
         if is_interactive:  # a person has probably chosen the wrong key file
             self.rejections.ignored -= IN_CLEAR
-        raise JoinRefused(await self._supervisor.supervise(self._join_until_refused, is_interactive))
+        raise await self._supervisor.supervise(self._join_until_refused, is_interactive)
 
-    async def _join_until_refused(self, is_interactive: bool) -> str:
-        """Return the reasons of the refusals."""
+    async def _join_until_refused(self, is_interactive: bool) -> JoinRefused:
+        """Return the error, which the supervisor would contain if it were raised."""
         pause_s = RETRY_FIRST_S
         while True:
             changed = self._changed
@@ -215,7 +215,7 @@ class Seeds:
                 reasons = dict.fromkeys(attempt.reason for attempt in attempts)
                 refused = JoinRefused("; ".join(reasons))
                 refused.is_permanent = all(attempt.refusal and attempt.refusal.is_final for attempt in attempts)
-                raise refused
+                return refused
             for seed in self.seeds:
                 if seed in self._final - known:
                     _log.error("join permanently rejected: %s", self._refused[seed].reason)

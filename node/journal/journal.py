@@ -18,8 +18,8 @@ from shoal.node.journal.file import JournalFile
 from shoal.node.journal.spool import has_action
 from shoal.node.journal.tables import Tables
 from shoal.node.process.periodic import sleep_until_due
-from shoal.node.process.supervisor import Supervisor
 from shoal.node.runtime.host import current_host, wall_time
+from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
 

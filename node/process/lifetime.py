@@ -65,7 +65,9 @@ class Lifetime:
         crash: The internal error that has ended the node, or None.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, on_call_error: Callable[[Exception], object] = lambda _: None) -> None:
+        """`on_call_error` sees the error of each call, before the caller does."""
+        self._on_call_error = on_call_error
         self.phase = Phase.STARTING
         self.ending = trio.Event()
         self.error: NodeEnded | None = None
@@ -180,6 +182,9 @@ class Lifetime:
             self._calls[scope] = None
             try:
                 yield
+            except Exception as error:
+                self._on_call_error(error)
+                raise
             finally:
                 del self._calls[scope]
         if scope.cancelled_caught:

@@ -115,13 +115,19 @@ class Supervisor:
         assert self._core_error is not None
         raise self._core_error
 
+    def end_if_in_core(self, error: BaseException) -> bool:
+        """End the node if an error comes from the core, and return whether it does."""
+        if not _is_in_core(error):
+            return False
+        self._core_error = self._core_error or error
+        self._has_core_error.set()
+        return True
+
     def report(self, module: str, error: BaseException) -> None:
         """Log and count an error that a module has run into, or end the node if it comes from the core."""
         if isinstance(error, self._ignored):
             return
-        if _is_in_core(error):
-            self._core_error = self._core_error or error
-            self._has_core_error.set()
+        if self.end_if_in_core(error):
             return
         part = _name_part(module)
         earlier = self.errors.get(part)

@@ -31,6 +31,8 @@ class MembersView:
         self._subscriptions: WeakKeyDictionary[Subscription, None] = WeakKeyDictionary()
         """Weak, so that a reader unsubscribes by being garbage collected, and ordered, so that simulations replay."""
         self._is_over = False
+        self._is_unfinished = False
+        """Whether an error has interrupted `catch_up`."""
         self._error: Exception | None = None
         self.held_max = HELD_MAX
         """How many changes each new subscription buffers."""
@@ -75,15 +77,24 @@ class MembersView:
             self.catch_up(facade)
 
     def catch_up(self, facade: Facade) -> None:
-        """Apply all changes so far, and pass them to the subscribers."""
+        """Apply all changes so far, and pass them to the subscribers. After an error, they are told of a gap."""
+        if self._is_unfinished:
+            self._version = None
+            for subscription in self._readers(MEMBERS | CATALOG):
+                subscription.lose(1)
+        self._is_unfinished = True
+        self._catch_up(facade)
+        self._is_unfinished = False
+
+    def _catch_up(self, facade: Facade) -> None:
         events = facade.events
         if self._member_index != events.index:
             batch, self._member_index = events.since(self._member_index), events.index
             self._apply(facade.members, batch)
         self._refresh(facade.members)
         if (newest := events.last_index(CATALOG)) != self._catalog_index:
-            self._forward_catalog(events)
-            self._catalog_index = newest
+            previous, self._catalog_index = self._catalog_index, newest
+            self._forward_catalog(events, previous)
 
     def forward(self, item: Delivery | Lost) -> None:
         """Pass an item to the subscribers of member changes."""
@@ -104,9 +115,9 @@ class MembersView:
                 if change.old is not None or change.new is not None:  # else it came and went since the last batch
                     subscription.add(change)
 
-    def _forward_catalog(self, events: EventBus) -> None:
+    def _forward_catalog(self, events: EventBus, index: int) -> None:
         for subscription in self._readers(CATALOG):
-            batch = events.since(self._catalog_index, kinds=subscription.kinds & CATALOG)
+            batch = events.since(index, kinds=subscription.kinds & CATALOG)
             if batch.gap:
                 subscription.lose(1)
                 continue

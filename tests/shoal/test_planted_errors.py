@@ -353,3 +353,14 @@ async def test_core_error_ends_the_node_even_under_a_consumer(kind, place, tmp_p
         await until(subject.ended.is_set)
         assert Planted in (type(subject.error), type(subject.error.__cause__))
         nursery.cancel_scope.cancel()
+
+
+async def test_engine_error_in_a_programs_call_ends_the_node(tmp_path, monkeypatch):
+    async with open_site(tmp_path) as site, trio.open_nursery() as nursery:
+        subject = Subject(site, "open_node")
+        await nursery.start(subject.run)
+        monkeypatch.setattr(subject.node.driver.engine.local, "update", lambda *_: fail())
+        with pytest.raises(Planted):
+            await subject.node.set_tags({"role": "web"})
+        await until(subject.ended.is_set)
+        assert isinstance(subject.error.__cause__, Planted)

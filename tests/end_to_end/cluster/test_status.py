@@ -238,7 +238,7 @@ async def test_node_that_left_is_a_problem_only_to_itself(nodes):
     await nodes.expect()
 
 
-async def test_contained_error(nodes, monkeypatch):  # contained_errors
+async def test_contained_error(nodes, monkeypatch, contained_errors):
     node = await nodes.three()
     for _ in range(2):
         with node.supervisor.contain("shoal.node.journal.recorder"):

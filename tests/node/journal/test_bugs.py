@@ -28,7 +28,7 @@ def path(tmp_path):
 
 
 @pytest.mark.parametrize("name", BUGS)
-async def test_a_bug_leaves_a_sound_history_in_place(path, monkeypatch, name):  # contained_errors
+async def test_a_bug_leaves_a_sound_history_in_place(path, monkeypatch, name, contained_errors):
     journal = start(path)
     journal.record(Observation(Entry(MEMBER, module.wall_time(), "member-join", "before", "joined"), "subject"))
     await journal.flush()
@@ -79,7 +79,7 @@ async def test_damaged_rows_are_no_bug(path, statement):
     assert not journal.failure
 
 
-async def test_an_entry_that_cannot_be_written_is_dropped_alone(path):  # contained_errors
+async def test_an_entry_that_cannot_be_written_is_dropped_alone(path, contained_errors):
     journal = start(path)
     add(journal, MEMBER, "before", age_s=1)
     add(journal, MEMBER, "poison", evidence=(None,))
@@ -91,7 +91,7 @@ async def test_an_entry_that_cannot_be_written_is_dropped_alone(path):  # contai
     assert "journal-gap" in await read(journal, "agent", "event")
 
 
-async def test_a_bug_in_the_spool_is_counted_and_loses_nothing(path, monkeypatch):  # contained_errors
+async def test_a_bug_in_the_spool_is_counted_and_loses_nothing(path, monkeypatch, contained_errors):
     journal = start(path)
     await journal.flush()
     monkeypatch.setattr(Spool, "save", BUGS["KeyError"])
@@ -100,7 +100,7 @@ async def test_a_bug_in_the_spool_is_counted_and_loses_nothing(path, monkeypatch
     assert await read(start(path), "admin") == ["ci"]
 
 
-async def test_an_error_in_a_task_records_no_stop(path, monkeypatch, nursery):  # contained_errors
+async def test_an_error_in_a_task_records_no_stop(path, monkeypatch, nursery, contained_errors):
     monkeypatch.setattr(module, "TOUCH_S", 0.02)
     journal = start(path)
     await journal.flush()

@@ -40,6 +40,17 @@ class Viewed:
         self.view.catch_up(self.facade)
 
 
+def test_readers_learn_of_a_gap_after_an_error(monkeypatch):
+    viewed = Viewed()
+    subscription = viewed.view.subscribe(lambda: None)
+    with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):
+        patch.setattr(viewed.view, "_change", lambda *_: 1 / 0)
+        viewed.receive(SUBJECT.record(FIRST))
+    viewed.receive()
+    assert type(subscription.take()).__name__ == "Lost"
+    assert len(viewed.view.members()) == 3
+
+
 def test_join_and_removal_in_one_batch_emits_no_change() -> None:
     """Reading a change without a member would raise."""
     viewed = Viewed()
