@@ -123,7 +123,7 @@ def _measures(node: Node) -> Iterator[Measure]:
         yield "STALE_MIN + 2 * armed", len(timers._heap), STALE_MIN + 2 * len(timers)
     yield "awareness_max", context.awareness.score + 1, max(1, node.settings.awareness_max)
     for budget in _budgets(node):
-        yield "HOLDERS_MAX", len(budget._full_at), HOLDERS_MAX
+        yield "HOLDERS_MAX", len(budget._buckets), HOLDERS_MAX
     yield from _rows(node)
 
 
