@@ -38,6 +38,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """The maximum delay. One packet in a hundred takes between three times the typical delay and this."""
     drift: float = 0.0
     """Each node's clock runs at a rate within 1 plus or minus this."""
+    uptime_s: float = 0.0
+    """Each initial host has been up for a random time of at most this, which its monotonic clock shows."""
     faults: tuple[Planned, ...] = ()
     lasts_s: float = 60.0
     """The time until faults are cleared. It is extended to the end of the last fault if necessary."""

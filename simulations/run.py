@@ -155,9 +155,14 @@ class Run:
 
     def _clock(self) -> Clock:
         rng, drift = self.world.rng, self.plan.drift
-        if not drift:
-            return Clock()
-        return Clock(1.0 + drift * (2 * rng.random() - 1), rng.random() * 1e6, (2 * rng.random() - 1) * 60.0)
+        clock = Clock()
+        if drift:
+            clock.rate = 1.0 + drift * (2 * rng.random() - 1)
+            clock.offset_s = rng.random() * 1e6
+            clock.wall_offset_s = (2 * rng.random() - 1) * 60.0
+        if self.plan.uptime_s:
+            clock.offset_s = rng.random() * self.plan.uptime_s
+        return clock
 
     def _starter(self, clock: Clock) -> Callable[[], None]:
         return lambda: _start(self.world, clock)

@@ -24,6 +24,7 @@ class Draft:
         self.beginning: Beginning = "joined"
         self.encode = False
         self.drift = 0.0
+        self.uptime_s = 0.0
         self.typical_s, self.longest_s = 0.0008, 0.02
         self.lasts_s = 60.0
         self._faults: list[Planned] = []
@@ -95,6 +96,7 @@ class Draft:
             typical_s=self.typical_s,
             longest_s=self.longest_s,
             drift=self.drift,
+            uptime_s=self.uptime_s,
             faults=tuple(sorted(self._faults, key=lambda planned: planned.at)),
             lasts_s=self.lasts_s,
         )

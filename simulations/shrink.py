@@ -168,9 +168,11 @@ def fewer_nodes(plan: Plan) -> Iterator[Plan]:
 
 
 def plainer(plan: Plan) -> Iterator[Plan]:
-    """Remove drift, tail latency and encryption, and start from a converged cluster."""
+    """Remove drift, uptime, tail latency and encryption, and start from a converged cluster."""
     if plan.drift:
         yield replace(plan, drift=0.0)
+    if plan.uptime_s:
+        yield replace(plan, uptime_s=0.0)
     if plan.longest_s > plan.typical_s * 3:
         yield replace(plan, longest_s=plan.typical_s * 3)
     if plan.encode:
@@ -219,6 +221,7 @@ def describe(plan: Plan) -> list[str]:
     """Return a human-readable description of a plan's setup and faults."""
     about = [f"{plan.nodes} nodes", f"profile {plan.profile}", f"begins {plan.beginning}", f"seed {plan.seed}"]
     about += [f"clocks drift by up to {plan.drift:g}"] if plan.drift else []
+    about += [f"hosts have been up for up to {plan.uptime_s:g} s"] if plan.uptime_s else []
     about += ["sealed"] if plan.encode else []
     about += [f"{name} {value}" for name, value in plan.settings.items()]
     lines = [", ".join(about)]
