@@ -50,10 +50,12 @@ class Disk:
     """The virtual time of the first start with this disk. Only checkers read it."""
     joined_at: float | None = None
     """The virtual time at which a process with this disk first listed another member. Only checkers read it."""
+    member_since: float | None = None
+    """Like `joined_at`, but a leave clears it until the node is back. Only checkers read it."""
 
     def is_owed(self, fired_at: float) -> bool:
         """Return whether the node must deliver an event that was fired at this time, or report it as lost."""
-        return self.joined_at is not None and fired_at >= self.joined_at
+        return self.member_since is not None and fired_at >= self.member_since
 
     def load_contacts(self, virtual: float) -> list[Contact]:
         """Return the contacts, with the time for which each has been missing by now."""

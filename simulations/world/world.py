@@ -18,6 +18,7 @@ from shoal.protocol.swim.effects import (
     Effect,
     KeyChangeReceived,
     PersistContact,
+    PersistPresence,
     RevocationMerged,
     Send,
     StartRaised,
@@ -209,7 +210,7 @@ class World:
             incarnation = node.engine.local.incarnation
             node.engine = self._engine(node.profile, node.settings, incarnation, node.key, node.index, shared_view)
             node.disk.contacts = OverlayDict(shared_view.contacts)
-            node.disk.joined_at = self.now
+            node.disk.joined_at = node.disk.member_since = self.now
             self.transport.start_process(node, incarnation)  # wraps the node's current engine
         for node in nodes:
             self.perform(node, "start", node.engine.start(node.now(self.now)))
@@ -496,15 +497,28 @@ class World:
     def _record(self, node: Node, effect: Effect) -> None:
         record_effect(node, effect)
         if type(effect) is Changed:
-            if node.disk.joined_at is None and effect.change.id != node.id:
-                node.disk.joined_at = self.now
+            if effect.change.id != node.id:
+                self._record_contact(node)
         elif type(effect) is PersistContact:
             node.disk.contacts_stored_at[effect.contact.id] = self.now
+        elif type(effect) is PersistPresence:
+            if effect.left:
+                node.disk.member_since = None
+            elif len(node.engine.membership) > 1:  # it rejoined before it had dropped its member list
+                self._record_contact(node)
         elif type(effect) is RevocationMerged:
             self.revocations.add(effect.revocation)
             self.transport.record_revocation(node, effect.revocation)
         elif type(effect) is Cloned:  # the agent exits
             self.after(0.0, lambda: self.crash(node) if node.running else None)
+
+    def _record_contact(self, node: Node) -> None:
+        """Date the membership of a node that lists another member."""
+        disk = node.disk
+        if disk.joined_at is None:
+            disk.joined_at = self.now
+        if disk.member_since is None and not disk.left:
+            disk.member_since = self.now
 
     def _send_next(self, sender: tuple[Node, int]) -> None:
         node, stream = sender

@@ -10,7 +10,7 @@ from shoal.protocol.swim.messaging.event_repair import EventRepair
 from shoal.protocol.swim.messaging.event_window import EventWindow
 from shoal.protocol.swim.values.delivery import MessageEnded, MessageReceived, QueryEnded, QueryResponded
 from shoal.protocol.swim.values.event import EventsDelivered, EventsLost
-from shoal.simulations.faults import Ask, Crash, Cut, Fire, ForgeEvents, Restart, SendMessage, Start
+from shoal.simulations.faults import Ask, Crash, Cut, Fire, ForgeEvents, Join, Leave, Restart, SendMessage, Start
 from shoal.simulations.plan import Plan, Planned
 from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
@@ -85,6 +85,19 @@ def test_engine_that_ignores_its_cursors_is_caught(monkeypatch):
 def test_engine_that_skips_events_silently_is_caught(monkeypatch):
     alter_effects(monkeypatch, EventsDelivered, lambda effect: [replace(effect, events=())])
     assert broken_laws(EVENTS) == {"events-in-order"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("leave", "rejoin"), [(Leave(1, stays=True), Join(1, 0)), (Leave(1), Restart(1, seed=0))], ids=["join", "restart"]
+)
+def test_member_that_left_is_owed_only_the_events_after_its_return(monkeypatch, leave, rejoin):
+    faults = ((0.0, leave), (6.0, Fire(0)), (9.0, rejoin), (11.0, Fire(0)))
+    assert broken_laws(faults, 12.0) == set()
+
+    record_join = EventLog.record_join
+    monkeypatch.setattr(EventLog, "record_join", lambda self, now: record_join(self, now + 60.0))
+    assert broken_laws(faults, 12.0) == {"events-in-order"}
 
 
 @pytest.mark.slow
