@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Changed, ChangeKind
 from shoal.protocol.swim.members.membership import LIST_FACTOR_MAX
 from shoal.protocol.wire.statement import Eviction, Record, statement_subject
 from shoal.simulations.checkers.checker import Checker
@@ -31,7 +32,8 @@ class RemovedWithCause(Checker):
         is_replaced = membership.names.holder(before.record.name) is not None
         if is_replaced and before.status is Status.SUSPECT and step.kind == "timer":  # its suspicion ended in this step
             return
-        is_gone = before.status in (Status.FAILED, Status.LEFT) or self._has_left(step, transition)
+        was_gone = before.status in (Status.FAILED, Status.LEFT)
+        is_gone = was_gone or self._has_left(step, transition) or self._got_verdict(step, transition, before)
         if not is_gone:
             self.violate(step.at, step.node, f"{transition.name} was {before.text()} and was removed without cause")
         elif not (self._had_its_time(step.node, step.at, transition) or self._is_crowded(step.node)):
@@ -58,6 +60,13 @@ class RemovedWithCause(Checker):
             and statement_subject(claim.statement) == transition.id
             for claim in step.claims
         )
+
+    def _got_verdict(self, step: Step, transition: Transition, before: HeldState) -> bool:
+        """Return whether this step published the end of a suspicion: a failure, or a leave if it was forced."""
+        verdict = ChangeKind.FAILED if before.entry.eviction is None else ChangeKind.LEAVE
+        changes = (effect.change for effect in step.effects if type(effect) is Changed)
+        is_published = any(change.id == transition.id and change.kind is verdict for change in changes)
+        return before.status is Status.SUSPECT and is_published
 
     def _had_its_time(self, node: Node, at: float, transition: Transition) -> bool:
         forgotten = node.engine.membership.forgotten(transition.id)

@@ -7,7 +7,9 @@ from shoal.protocol.swim.effects import ChangeKind, RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.revocations import Revocations
+from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.revocation_handler import RevocationHandler
+from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
@@ -123,6 +125,30 @@ def test_removed_with_cause_reports_an_engine_that_reaps_too_early() -> None:
     one = harness.nodes[0]
     one.engine.reaper.reap(harness.world.now, one.engine.membership.get(harness.nodes[4].id), harness.world.now)  # type: ignore[arg-type]
     harness.world.perform(one, "timer", one.engine.context.drain())
+    assert "removed-with-cause" in harness.complainers()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_removed_with_cause_accepts_a_verdict_and_its_reap_in_one_step(is_forced: bool) -> None:
+    """The time on the list counts from the first accusation, so it can be over when the suspicion ends."""
+    harness = CheckerHarness(settings=Settings.lan(reap_after_s=10.0, host_timeout_s=20.0))
+    world, one, dead = harness.world, harness.nodes[0], harness.nodes[4]
+    world.crash(dead, host=True)
+    world.run(8.0)
+    if is_forced:
+        world.perform(one, "force-leave", one.engine.force_leave(world.now, dead.id, prune=False))
+    world.run(40.0)
+    assert one.engine.membership.get(dead.id) is None
+    assert harness.complainers() == set()
+
+
+@pytest.mark.slow
+def test_removed_with_cause_reports_an_engine_that_reaps_at_the_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Reaper, "schedule", lambda self, now, member: None)
+    monkeypatch.setattr(Reaper, "prune_if_requested", lambda self, now, member: self.reap(now, member, now) or True)
+    harness = CheckerHarness()
+    harness.crash(harness.nodes[4], 15.0)
     assert "removed-with-cause" in harness.complainers()
 
 
