@@ -19,7 +19,7 @@ from shoal.protocol.swim.detector.probe import Prober
 from shoal.protocol.swim.effects import PersistJoinTime
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.messaging.event_peers import EventPeers
-from shoal.protocol.swim.messaging.event_reader import HEADS_KEPT_S, EventReader
+from shoal.protocol.swim.messaging.event_reader import EventReader
 from shoal.protocol.swim.messaging.event_repair import EventRepair
 from shoal.protocol.swim.messaging.event_window import EventWindow
 from shoal.protocol.swim.messaging.event_writer import EventWriter
@@ -28,7 +28,7 @@ from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.event import Cursor, EventFilter, UserEvent
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.segment import HEADS_MAX, LogHash, LogHeads, SegmentMessage, SegmentPush, SegmentRequest
+from shoal.protocol.wire.segment import HEADS_MAX, Head, LogHash, LogHeads, SegmentMessage, SegmentPush, SegmentRequest
 from shoal.protocol.wire.statement import CAN_EVENTS
 
 HASH_ROUNDS = 6
@@ -143,15 +143,20 @@ class EventLog:
             age_s = head.age_ms / 1_000
             if self._is_own(head.sender, head.run):
                 self.writer.record_head(peer, head)
-            elif membership.get(head.sender) is not None:
+            elif self._is_useful(head):
                 log = self.window.active.get((head.sender, head.run))
-                if age_s < HEADS_KEPT_S and (log is None or head.end > log.known_end):
+                is_active = age_s < self.window.active_for_s(head.sender)
+                if is_active and (log is None or head.end > log.known_end):
                     log = self.window.open(now, head.sender, head.run, head.end, now - age_s)
                     self._prober.rider = self._hash_for
                 if log is not None:
                     self.repair.record_head(now, peer, log, head)
         if message.wants_reply:
             self._send_heads(now, peer, wants_reply=False)
+
+    def _is_useful(self, head: Head) -> bool:
+        """Segments of an unlisted sender cannot be verified, so its head counts only if it says that they are gone."""
+        return self._context.membership.get(head.sender) is not None or head.floor == head.end
 
     # --- anti-entropy ---------------------------------------------------------------------------
 

@@ -4,7 +4,9 @@ Every member applies the same limits to each sender, so a flood evicts only the 
 exceeded, the sender that stores the most gives way.
 
 A run is *active* for `HEADS_KEPT_S` after its last event, and only active runs are hashed and advertised. Of the others
-only the position is kept. A restored cursor is inactive until another member mentions its run.
+only the position is kept. A restored cursor is inactive until another member mentions its run. If the sender is no
+longer on the member list, its run is active only for `WINDOW_S` and has no segments: a member that missed the events
+can no longer verify them, but still learns that it lost them.
 """
 
 from collections.abc import Sequence
@@ -105,6 +107,16 @@ class EventWindow:
         member = self._context.membership.get(log.sender)
         return member is not None and not member.record.has_left and run_of(member.record.start) == log.run
 
+    def active_for_s(self, sender: MemberId) -> float:
+        """Return how long a sender's runs stay active after their last event."""
+        membership = self._context.membership
+        if membership.get(sender) is not None:
+            return HEADS_KEPT_S
+        if membership.revocations.is_revoked(sender):
+            return 0.0
+        # Older releases deactivate these runs at once, so their hashes differ from this node's for as long as this.
+        return WINDOW_S
+
     # --- storing and reading --------------------------------------------------------------------
 
     def add(self, now: float, log: RunLog, segment: Segment, at: float) -> None:
@@ -183,7 +195,7 @@ class EventWindow:
         """Evict expired segments, and stop advertising the runs that have been idle too long."""
         for log in list(self.active.values()):
             self.expire(now, log)
-            if now - log.newest_at > HEADS_KEPT_S:
+            if now - log.newest_at > self.active_for_s(log.sender):
                 self._deactivate(now, log)
         if self.active:
             self._context.timers.arm(now + (SWEEP_S if self.total.count else WINDOW_S), Timer.EVENT_SWEEP)
@@ -191,7 +203,11 @@ class EventWindow:
     def drop_sender(self, now: float, id: MemberId) -> None:
         """Drop the segments of a removed member, which no other member can verify any longer."""
         for log in [log for log in self.active.values() if log.sender == id]:
-            self._deactivate(now, log)
+            if now - log.newest_at < self.active_for_s(id):
+                self._drop_segments(now, log)
+                self._rehash(log)
+            else:
+                self._deactivate(now, log)
 
     def _evict(self, now: float, log: RunLog) -> None:
         stored = log.oldest()
@@ -214,11 +230,14 @@ class EventWindow:
             counted.count += count
             counted.size += size
 
-    def _deactivate(self, now: float, log: RunLog) -> None:
+    def _drop_segments(self, now: float, log: RunLog) -> None:
         if log.segments:
             segment, at = log.segments[max(log.segments)]
             self._jump(now, log, Floor(segment.index + 1, segment.last, at))
         log.known_end = log.end
+
+    def _deactivate(self, now: float, log: RunLog) -> None:
+        self._drop_segments(now, log)
         self.hash ^= log.mark
         log.mark = 0
         self.active.pop(log.key, None)

@@ -53,6 +53,10 @@ class EventCluster:
                 other.handle_packet(self.now, who.id, Packet((), (Claim(engine.local.record),)))
                 engine.handle_packet(self.now, other.context.own_id, Packet((), (Claim(other.local.record),)))
 
+    def crash(self, number):
+        """End a member's process. Datagrams to it are dropped."""
+        del self.engines[number]
+
     def fire(self, number, payload=b"", **options):
         """Fire an event, waiting under backpressure."""
         while True:
@@ -88,6 +92,8 @@ class EventCluster:
             due, number = min((engine.next_deadline() or self.now, at) for at, engine in self.engines.items())
             if self._flying and self._flying[0][0] <= min(due, until):
                 self.now, _, sender, target, payload = heappop(self._flying)
+                if target not in self.engines:
+                    continue
                 packet = decode_packet(payload, decode_statement, decode_segment)
                 self.perform(target, self.engines[target].handle_packet(self.now, sender, packet))
             elif due <= until:

@@ -254,3 +254,46 @@ def test_an_eviction_by_the_sender_needs_no_other_denial(monkeypatch, limit, val
     cluster.run(5)
     assert cluster.lost[2] > 0
     assert cluster.events[2] == fired[cluster.lost[2] :]
+
+
+def prune_sender_of_missed_events():
+    """Return a cluster in which member 2 has missed three events of member 0, which the others have then removed."""
+    cluster = EventCluster(4)
+    cluster.isolate(2)
+    for _ in range(3):
+        cluster.fire(0)
+    cluster.run(1)
+    sender = cluster.engines[0].context.own_id
+    cluster.crash(0)
+    cluster.run(30)
+    cluster.perform(1, cluster.engines[1].force_leave(cluster.now, sender, prune=True))
+    cluster.run(5)
+    assert all(engine.membership.get(sender) is None for engine in cluster.engines.values())
+    return cluster
+
+
+def test_missed_events_of_a_removed_sender_are_reported():
+    cluster = prune_sender_of_missed_events()
+    cluster.heal()
+    cluster.run(10)
+    assert [len(cluster.events[number]) for number in (1, 2, 3)] == [3, 0, 3]
+    assert [cluster.lost[number] for number in (1, 2, 3)] == [0, 3, 0]
+
+
+def test_events_of_a_removed_sender_are_not_reported_to_a_newcomer():
+    cluster = prune_sender_of_missed_events()
+    cluster.heal()
+    cluster.start(4)
+    cluster.run(10)
+    assert (cluster.events[4], cluster.lost[4]) == ([], 0)
+    assert len({engine.events.window.hash for engine in cluster.engines.values()}) == 1
+
+
+def test_a_removed_senders_run_is_no_longer_advertised_after_the_window(monkeypatch):
+    monkeypatch.setattr(event_window, "WINDOW_S", 50.0)
+    cluster = prune_sender_of_missed_events()
+    cluster.heal()
+    cluster.run(2 * event_window.WINDOW_S)
+    cluster.sent.clear()
+    cluster.run(5)
+    assert not cluster.sent
