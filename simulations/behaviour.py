@@ -29,6 +29,8 @@ FILE = Path(__file__).with_name("behaviour.json")
 STORED_SEED = 1
 HASH_SIZE = 6
 """In bytes. Enough to avoid collisions among a few thousand runs."""
+NODES_MAX = 12
+"""Larger scenarios are hashed at this size, because a run of 80 nodes with encryption takes minutes."""
 FLUSH_NUMBERS = 4_096
 
 Profile = Literal["lan", "wan", "local"]
@@ -149,9 +151,10 @@ def stored_cases(scenarios: Iterable[Scenario]) -> list[BehaviourCase]:
 
 
 def hash_run(case: BehaviourCase) -> str:
-    """Run a case at its scenario's minimum size, and return its hash."""
+    """Run a case at its scenario's minimum size or `NODES_MAX`, whichever is smaller, and return its hash."""
     scenario = SCENARIOS[case.scenario]
-    plan = replace(scenario.plan(case.seed, scenario.sizes[0]), profile=case.profile, encode=case.encode)
+    nodes = min(scenario.sizes[0], NODES_MAX)
+    plan = replace(scenario.plan(case.seed, nodes), profile=case.profile, encode=case.encode)
     run, behaviour = Run(plan, scenario, checkers=()), BehaviourHash()
     run.world.watch(behaviour, routine=True)
     if isinstance(run.world.transport, SealedTransport):

@@ -6,6 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX, LONG_LIVED_MIN_S
 from shoal.simulations import scenarios
 from shoal.simulations.campaign import Trial, run_trial
 from shoal.simulations.checkers.false_positives import FalsePositivePolicy
@@ -64,6 +65,14 @@ def test_partition_longer_than_the_reap_time_heals() -> None:
     result = run.carry_out("")
     assert not result.violations, result.violations[0]
     assert result.counts["reaps"] >= 8
+
+
+def test_large_and_old_is_large_and_old_enough_for_long_lived_peers() -> None:
+    scenario = SCENARIOS["large_and_old"]
+    for seed in range(1, 20):
+        plan = scenario.plan(seed, scenario.size(seed))
+        assert plan.nodes > LONG_LIVED_MAX
+        assert plan.faults[0].at > LONG_LIVED_MIN_S
 
 
 def test_partition_heal_generates_every_duration() -> None:
