@@ -231,7 +231,8 @@ class Messaging:
     def outstanding(self, members: Sequence[Node]) -> Iterator[str]:
         """Describe each request without an outcome, and each member that has not accounted for every event.
 
-        Of a process that ended, the members must account for as many events as the most advanced of them.
+        Of a process that ended, the members must account for as many events as the most advanced of them. Its
+        own successor does not count, because it has only a cursor, and no other member may have received the events.
         """
         for request in self.by_payload.values():
             if request.is_pending:
@@ -239,8 +240,15 @@ class Messaging:
         readers = [node for node in members if node.profile.capabilities & CAN_EVENTS] if self.fired else []
         for key, fired in self.fired.items():
             positions = [cursor.number if (cursor := node.disk.cursors.get(key)) else 0 for node in readers]
-            last = max(positions, default=0)
+            pairs = zip(readers, positions, strict=True)
+            last = max((position for reader, position in pairs if not _is_earlier_run(key, reader)), default=0)
             for reader, position in zip(readers, positions, strict=True):
                 if position < last <= len(fired) and reader.disk.is_owed(fired[last - 1].at):
                     sender = self._world.by_id[key[0]].name
                     yield f"{reader.name} has accounted for {position} of the {last} events of {sender}"
+
+
+def _is_earlier_run(key: RunKey, node: Node) -> bool:
+    """Return whether a run is that of an earlier process of this node."""
+    sender, run = key
+    return sender == node.id and run != node.engine.events.writer.run

@@ -110,6 +110,12 @@ def test_engine_that_overstates_a_loss_is_caught(monkeypatch):
 
 
 @pytest.mark.slow
+def test_events_that_only_a_crashed_sender_had_are_owed_to_nobody():
+    faults = ((0.0, Cut(1.0, (0,), ())), (0.1, Fire(0)), (0.5, Crash(0)), (2.0, Restart(0, seed=1)))
+    assert broken_laws(faults) == set()
+
+
+@pytest.mark.slow
 def test_engine_that_does_not_repair_is_caught(monkeypatch):
     monkeypatch.setattr(EventRepair, "serve", lambda *_: None)
     assert broken_laws(EVENTS) == {"convergence"}
