@@ -186,7 +186,7 @@ class CatalogView:
             address=member.address,
             datacenter=datacenter_of(member),
             meta={key: value for key, value in member.record.tags if key not in RESERVED_TAGS},
-            is_failed=member.serf_status is Status.FAILED or member.id in self._catalog.nodes.returning,
+            is_failed=member.serf_status is Status.FAILED or self._catalog.nodes.is_held_back(member.id),
             coordinate=coordinate,
             create_index=facts.create_index,
             modify_index=facts.modify_index,

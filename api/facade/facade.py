@@ -165,7 +165,10 @@ class Facade:
         expires_at = self.certificate_expires_at if self.renewal is None else self.renewal.expires_at
         certificate = measure_certificate(expires_at)
         optional = (*certificate, *measure_handlers(self.handler_stats), *measure_dns(self.dns_stats))
-        return (*measure(self._node), self.status.measure(), *optional)
+        status: tuple[Metric, ...] = ()
+        with self.supervisor.contain(__name__):
+            status = (self.status.measure(),)
+        return (*measure(self._node), *status, *optional)
 
     async def reload(self) -> ReloadReport:
         """Read the configuration again, and apply the settings that can change at run time."""

@@ -44,11 +44,12 @@ class DnsStats:
 
 
 def measure(node: Node) -> tuple[Metric, ...]:
-    """Collect all metrics of a node."""
-    return (
-        *_identity(node), *_membership(node), *_services(node), *_license(node), *_engine(node), *_storage(node),
-        *_traffic(node), *_user_events(node), *_unicast(node), *_logging(), *_bugs(node),
-    )  # fmt: skip
+    """Collect all metrics of a node. A bug omits only its group, so that the last one can report it."""
+    metrics: list[Metric] = []
+    for group in (_identity, _membership, _services, _license, _engine, _storage, _traffic, _user_events, _unicast):
+        with node.supervisor.contain(__name__):
+            metrics += group(node)
+    return (*metrics, *_logging(), *_bugs(node))
 
 
 def measure_certificate(expires_at: float | None) -> tuple[Metric, ...]:

@@ -95,6 +95,13 @@ _LEVELS = {"debug": "debug", "info": "info", "warning": "warning", "warn": "warn
 class ConfigError(InvalidRequest):
     """A setting is unknown or invalid. The message names its source and says what is allowed."""
 
+    is_permanent = True
+    """False if the setting may become valid without a change, as when it names an interface that is not up yet."""
+
+
+class _NotUpYet(ValueError):
+    """The value may name a network interface that has no address yet."""
+
 
 @contextmanager
 def reported_at(where: str) -> Iterator[None]:
@@ -102,7 +109,9 @@ def reported_at(where: str) -> Iterator[None]:
     try:
         yield
     except (ValueError, MalformedMessage) as error:
-        raise ConfigError(f"{where}: {error}") from None
+        reported = ConfigError(f"{where}: {error}")
+        reported.is_permanent = not isinstance(error, _NotUpYet)
+        raise reported from None
 
 
 def read_text(setting: Setting, parts: tuple[str, ...], where: str, *, is_variable: bool = False) -> Any:
@@ -256,11 +265,15 @@ def _read_bind(setting: Setting, text: str) -> Address:
         host, port = split_host_port(text, default_port)
     try:
         return _read_address(setting, text, default_port)
-    except ValueError:
+    except ValueError as error:
         from shoal.node.config.interface import interface_host  # avoids loading psutil for an IP address
 
-        if (found := interface_host(host)) is None:
-            raise
+        try:
+            found = interface_host(host)
+        except ValueError as unusable:
+            raise _NotUpYet(unusable) from None
+        if found is None:
+            raise _NotUpYet(error) from None
         return Address(found, port)
 
 

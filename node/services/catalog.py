@@ -196,8 +196,12 @@ class Catalog:
         fact = effect.fact
         if fact is None:
             assert isinstance(effect, FactMerged)
-            self.removals.add(self._removals_of(effect.owner))
-        elif fact.key.startswith(CHECK_PREFIX) and (id := _decode_id(fact.key)):
+            self._supervisor.call(self.apply_fact, effect.owner, None)
+        elif not self._supervisor.call(self._discard, fact):
+            self.nodes.distrust(fact.owner, fact.key)
+
+    def _discard(self, fact: Fact) -> None:
+        if fact.key.startswith(CHECK_PREFIX) and (id := _decode_id(fact.key)):
             self._put_check(fact.owner, id, None, fact.value, fact.metadata, is_lost=True)
         else:
             self._put(fact.owner, fact.key, b"", is_lost=True)
@@ -212,11 +216,14 @@ class Catalog:
     def apply_fact(self, owner: MemberId, fact: Fact | None) -> None:
         """Apply a member's fact. None means that all its facts were dropped."""
         if fact is None:
+            self.nodes.unapplied.pop(owner, None)
             self.removals.add(self._removals_of(owner))
             return
         if self.removals.backlog:
             self.removals.keep_pace()
         self._put(owner, fact.key, fact.value, fact.metadata)
+        if owner in self.nodes.unapplied:
+            self.nodes.record_applied(owner, fact.key)
         if owner in self.nodes.returning:
             self.nodes.update_member(owner)
         if owner in self._collisions.deferred:
@@ -332,7 +339,8 @@ class Catalog:
         """Remove a fact, unless its owner has returned and published it again."""
         stored = self._membership.facts.get(owner, key)
         if stored is None or not stored.value:
-            self._put(owner, key, b"", is_lost=True)
+            if not self._supervisor.call(partial(self._put, is_lost=True), owner, key, b""):
+                self.nodes.distrust(owner, key)
             self._forget(owner)
 
     def _forget(self, owner: MemberId) -> None:

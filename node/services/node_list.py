@@ -51,6 +51,8 @@ class NodeList:
         """Includes those that a member hides."""
         self.returning: set[MemberId] = set()
         """The members that are alive again, but whose facts may be outdated."""
+        self.unapplied: dict[MemberId, dict[bytes, None]] = {}
+        """The keys of the facts that a bug has kept from being stored or removed. Their owners are listed as failed."""
         self._membership = membership
         self._listings = listings
         self._entries = entries
@@ -62,6 +64,10 @@ class NodeList:
         self._name_holders: dict[str, MemberId] = {}
         """The members that are listed without a suffix."""
         self._compare_all()
+
+    def is_held_back(self, id: MemberId) -> bool:
+        """Return whether a member counts as failed even if it is alive, because its instances may be wrong."""
+        return id in self.returning or id in self.unapplied
 
     def external_named(self, name: str) -> list[MemberId]:
         """Return the listed external nodes of a name, ordered by datacenter."""
@@ -97,6 +103,17 @@ class NodeList:
             self._listings.set_failed(subject, is_failed=True)
             self._listings.topics.touch_all()
 
+    def distrust(self, id: MemberId, key: bytes) -> None:
+        """List a member as failed until one of its facts has been applied."""
+        if self._membership.get(id) is not None:
+            self.unapplied.setdefault(id, {})[key] = None
+            self.update_member(id)
+
+    def record_applied(self, id: MemberId, key: bytes) -> None:
+        """Undo `distrust`."""
+        discard_from(self.unapplied, id, key)
+        self.update_member(id)
+
     def _compare(self, subject: MemberId) -> None:
         ids = [subject]
         seen = {subject}
@@ -131,8 +148,9 @@ class NodeList:
         member = self._membership.get(id)
         self.returning.discard(id)
         if member is None or member.serf_status is Status.LEFT:
+            self.unapplied.pop(id, None)
             return None
-        is_failed = member.serf_status is Status.FAILED
+        is_failed = member.serf_status is Status.FAILED or id in self.unapplied
         if not is_failed and self._has_outdated_instances(member):
             self.returning.add(id)
             if id not in self.members:

@@ -391,8 +391,10 @@ class ServiceRegistry:
         if not self._has_published:
             self.publish_all()
         async with trio.open_nursery() as nursery:
+            # After an error in these two, a check could keep passing, so it ends the node.
             nursery.start_soon(self._publisher.run)
-            for task in (self._runner.run, self._states.run, self._expire_ttls, self._reap):
+            nursery.start_soon(self._expire_ttls)
+            for task in (self._runner.run, self._states.run, self._reap):
                 self._supervisor.start(nursery, task)
 
     async def run_final_checks(self) -> None:
@@ -419,7 +421,7 @@ class ServiceRegistry:
             local = self._inventory.checks[await self._ttls.next_due()]
             output = f"TTL expired (last output before timeout follows): {local.last_output}"
             self._set_state(local, CheckStatus.CRITICAL, output if local.last_output else "TTL expired")
-            self._states.expire(local.check.id)
+            self._supervisor.call(self._states.expire, local.check.id)
 
     def _set_state(self, local: LocalCheck, status: CheckStatus, output: str) -> None:
         """Apply a result: a run, a report or the expiry of a TTL."""

@@ -72,14 +72,16 @@ class PathCheck:
     async def _run(self, timeout_s: float) -> None:
         results: dict[MemberId, Reach] = {}
         began_at = self._driver.now
-        async with trio.open_nursery() as nursery:
-            for id in self._choose_peers():
-                nursery.start_soon(self._test, id, timeout_s, results)
+        supervisor = self._driver.supervisor
+        with supervisor.contain(__name__):
+            async with trio.open_nursery() as nursery:
+                for id in self._choose_peers():
+                    nursery.start_soon(self._test, id, timeout_s, results)
         self.results = results if self._context.behind_at < began_at else {}  # responses may be waiting unread
         self._fresh_until = self._driver.now + REUSE_S
         waiters, self._waiters = self._waiters, []
         for done in waiters:
-            done()
+            supervisor.call(done)
 
     def _choose_peers(self) -> list[MemberId]:
         peers = [] if self._context.silent else list(ring_successors(self._context))

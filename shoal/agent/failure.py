@@ -54,3 +54,8 @@ def _is_permanent(failure: BaseException) -> bool:
 def _permanent_exit_code() -> int:
     valid = {str(code): code for code in range(EXIT_FAILED, EXIT_CODE_MAX + 1)}
     return valid.get(os.environ.get(PERMANENT_STATUS_VARIABLE, ""), EXIT_FAILED)
+
+
+def wants_retry(error: ConfigError) -> bool:
+    """Return whether to exit with 1 instead of 2, because the service manager would give up on a passing fault."""
+    return not error.is_permanent and PERMANENT_STATUS_VARIABLE in os.environ

@@ -90,7 +90,9 @@ def agent(**flags: object) -> None:
 
         code = trio.run(run_agent, config, partial(load_config, flags, os.environ))
     except ConfigError as error:
-        raise BadSetting(str(error)) from None
+        from shoal.agent.failure import wants_retry
+
+        raise (Failure if wants_retry(error) else BadSetting)(str(error)) from None
     sys.exit(code)
 
 

@@ -42,7 +42,9 @@ CORE_TASKS = {
     "Driver.run_timer",
     "StreamServer.run",
     "Completeness.run",
+    # The node's own health.
     "ServicePublisher.run",
+    "ServiceRegistry._expire_ttls",
     # The state database.
     "State.run",
     "DataFiles.run",

@@ -151,15 +151,17 @@ class CheckRunner:
 
     async def run(self) -> None:
         """Run checks until canceled. After a restart, the checks that were interrupted are due at once."""
-        for id, job in self._jobs.items():
-            if id not in job.queue:
-                job.scope = trio.CancelScope()
-                job.queue.arm(id, trio.current_time())
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._serve, self._network_queue, NETWORK_RUNS_MAX, nursery)
-            nursery.start_soon(self._serve, self._program_queue, PROGRAM_RUNS_MAX, nursery)
-            while True:
-                nursery.start_soon(self._follow_alias, self._jobs[await self._alias_queue.next_due()])
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._serve, self._network_queue, NETWORK_RUNS_MAX, nursery)
+                nursery.start_soon(self._serve, self._program_queue, PROGRAM_RUNS_MAX, nursery)
+                while True:
+                    nursery.start_soon(self._follow_alias, self._jobs[await self._alias_queue.next_due()])
+        finally:
+            for id, job in self._jobs.items():
+                if id not in job.queue:
+                    job.scope = trio.CancelScope()
+                    job.queue.arm(id, trio.current_time())
 
     async def _serve(self, queue: Timers, runs_max: int, nursery: trio.Nursery) -> None:
         slots = trio.Semaphore(runs_max)
@@ -181,7 +183,7 @@ class CheckRunner:
             job.queue.arm(id, trio.current_time() + fraction * job.definition.interval_s)
             log_event(_log, logging.DEBUG, "check", id=id, status=result.status.value, output=result.output)
             if status := job.count(result.status):
-                self._report(id, CheckResult(status, result.output))
+                self._supervisor.call(self._report, id, CheckResult(status, result.output))
 
     async def _follow_alias(self, job: _Job) -> None:
         def report(result: CheckResult) -> None:

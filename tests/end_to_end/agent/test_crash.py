@@ -111,3 +111,10 @@ def test_a_copied_identity_is_a_permanent_failure(tmp_path, request, started):
     request.addfinalizer(copy.kill)
     copy.spawn(join=[original.gossip])
     assert copy.wait_end(60) == 78
+
+
+@pytest.mark.parametrize(("environ", "status"), [({}, 2), ({"PERMANENT_FAILURE_STATUS": "78"}, 1)])
+def test_service_manager_retries_an_interface_that_is_not_up_yet(tmp_path, environ, status):
+    agent = AgentProcess(name="n1", directory=tmp_path, environ=environ, bind="wg99")
+    agent.spawn()
+    assert agent.wait_end() == status

@@ -15,6 +15,7 @@ import trio
 from trio.testing import MockClock
 
 from shoal import Config, Node, open_node
+from shoal.node.node import NodeEnded
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.transport import idle_loop
 from shoal.node.transport.idle_loop import IdleLoop
@@ -177,8 +178,9 @@ def test_error_while_serving_stops_the_node(directory: Path, monkeypatch: pytest
             node.engine.context.timers.arm(node.driver.now, Timer.GOSSIP)
             await trio.sleep_forever()
 
-    with pytest.raises(LookupError, match="broken"):
+    with pytest.raises(NodeEnded) as ended:
         trio.run(main)
+    assert isinstance(ended.value.__cause__, LookupError)
 
 
 @pytest.mark.slow

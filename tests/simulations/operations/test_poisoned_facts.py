@@ -5,9 +5,12 @@ from inspect import ismethod
 import pytest
 import trio
 
+from shoal.api.facade import metrics
+from shoal.api.facade.status import self_check
 from shoal.node.journal.recorder import Recorder
 from shoal.node.runtime.host import current_host
-from shoal.node.services import ordered_facts, split_facts
+from shoal.node.services import listings, ordered_facts, split_facts
+from shoal.node.services.checks.states import CheckStates
 from shoal.node.services.listings import Listings
 from shoal.node.services.node_list import NodeList
 from shoal.protocol.catalog.check import Check, CheckStatus
@@ -155,4 +158,57 @@ async def test_one_registration_ends_no_node_even_after_a_restart(cluster, monke
     await register_passing(owner, "db")
     assert (await reader.dig("db.service.consul")).records == [owner.address]
     assert any(entry["name"] == "db" for entry in await reader.journal())
+    cluster.contained_errors.clear()
+
+
+@simulated(nodes=2)
+async def test_owner_is_listed_as_failed_if_its_fact_cannot_be_removed(cluster, monkeypatch, contained_errors):
+    owner, reader = cluster.machines
+    with monkeypatch.context() as patch:
+        plant(patch, listings, "pending_id", lambda scope: scope == "poison", on=reader)
+        await register_passing(owner, "poison")
+        assert (await passing(reader, "poison"), await passing(reader, "web")) == (0, 1)
+    await owner.node.deregister("poison")
+    await trio.sleep(3)
+    assert await passing(reader, "web") == 2
+    cluster.contained_errors.clear()
+
+
+@simulated(nodes=2)
+async def test_error_in_one_checks_result_does_not_stop_the_others(cluster, monkeypatch, contained_errors):
+    owner, reader = cluster.machines
+    runner = owner.node.services._runner
+    perform = runner._perform
+
+    async def perform_slowly(definition):
+        await trio.sleep(0.01 if "poison" in definition.id else 0.2)
+        return await perform(definition)
+
+    runner._perform = perform_slowly
+    plant(monkeypatch, CheckStates, "record", lambda _, id, *__: "poison" in id)
+    for service in ("db", "poison"):
+        await owner.node.register(service, 80, checks=[{"tcp": "127.0.0.1:80", "interval": "5s"}])
+    await trio.sleep(300)
+    assert await passing(reader, "db") == 1
+    owner.broken_services.add("db")
+    await trio.sleep(7)
+    assert await passing(reader, "db") == 0
+    cluster.contained_errors.clear()
+
+
+@simulated(nodes=3)
+async def test_bug_in_a_status_report_ends_no_member(cluster, monkeypatch, contained_errors):
+    asker, buggy, _ = cluster.machines
+    plant(monkeypatch, self_check, "_operation", lambda *_: True, on=buggy)
+    assert (await asker.status())["verdict"] != "healthy"
+    await trio.sleep(5)
+    assert buggy.node.supervisor.errors
+    cluster.contained_errors.clear()
+
+
+@simulated(nodes=1)
+async def test_bug_in_one_metric_is_reported_by_the_others(cluster, monkeypatch, contained_errors):
+    plant(monkeypatch, metrics, "_traffic", lambda _: True)
+    reply = await cluster["n1"].http("/metrics")
+    assert b'shoal_internal_errors_total{part="facade.metrics"} 1' in reply.body
     cluster.contained_errors.clear()
