@@ -52,7 +52,7 @@ class Aliases:
         checks = [stored[key].value for key in sorted(stored) if stored[key].value.service_id in ("", service_id)]
         if not node or member is None:
             return checks
-        is_failed = member.status is Status.FAILED or id in self._catalog.nodes.returning
+        is_failed = member.status is Status.FAILED or self._catalog.nodes.is_held_back(id)
         return [serf_health(is_failed), *checks]
 
     def _find(self, node: str) -> MemberId | None:
