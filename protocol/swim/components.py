@@ -10,6 +10,7 @@ from random import Random
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.context import Context, Sign
+from shoal.protocol.swim.detector.accuser import Accuser
 from shoal.protocol.swim.detector.corroboration import Corroborator
 from shoal.protocol.swim.detector.datagram_check import DatagramCheck
 from shoal.protocol.swim.detector.late_accusations import LateAccusations
@@ -88,7 +89,8 @@ class Components:
         self.coordinates = CoordinateTracker(context, gossip, facts)
         measure = self.coordinates.measure
         self.late_accusations = late = LateAccusations(context, gossip, pinger)
-        self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, late, sign)
+        self.accuser = Accuser(context, sign)
+        self.suspicions = suspicions = SuspicionTable(context, gossip, pinger, late, self.accuser)
         self.stall_detector = StallDetector(context, suspicions.postpone)
         self.relayed_acks = relayed_acks = RelayedAckCheck(context, gossip, pinger, suspicions)
         self.prober = prober = Prober(context, gossip, relayed_acks, pinger, check, suspicions, measure)

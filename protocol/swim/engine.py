@@ -376,7 +376,7 @@ class Engine(Components):
         self.check_stall(now)
         member = self.context.membership.get(id)
         if member is not None and id != self.context.own_id:
-            self.updates.accept(now, self.context.own_id, self.suspicions.evict(now, member, prune=prune))
+            self.updates.accept(now, self.context.own_id, self.accuser.evict(now, member, prune=prune))
         return self.context.drain()
 
     def force_leave_former(self, now: float, member: Member, *, prune: bool) -> list[Effect]:
@@ -387,8 +387,8 @@ class Engine(Components):
         self.check_stall(now)
         claims = [Claim(member.record, member.age_s(now) if member.record.has_left else 0)]
         if not member.record.has_left:
-            claims.append(Claim(self.suspicions.sign_accusation(member, host_silent=True)))
-        self.updates.accept_all(now, self.context.own_id, [*claims, self.suspicions.evict(now, member, prune=prune)])
+            claims.append(Claim(self.accuser.accuse(member, host_silent=True)))
+        self.updates.accept_all(now, self.context.own_id, [*claims, self.accuser.evict(now, member, prune=prune)])
         self.suspicions.declare_failed(now, member.id)
         if self.membership.live_count <= 1:  # the claims would wait in the queue without aging; a sync brings them
             self.gossip.queue.drop(member.id)

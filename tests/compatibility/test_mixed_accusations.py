@@ -28,7 +28,7 @@ async def test_released_agent_relays_and_refutes_a_report_of_silence(old, tmp_pa
             """Send an accusation to the released agent only, and wait for the refutation."""
             incarnation = context.membership.get(id).record.incarnation
             body = encode_accusation(ids["a"], id, incarnation, True)
-            accusation = decode_statement(a.engine.suspicions._sign(body) + body)
+            accusation = decode_statement(a.engine.local._sign(body) + body)
             a.driver.perform([Send(ids["old"], context.address(ids["old"]), Packet((), (Claim(accusation),)))])
             await until(lambda: context.membership.get(id).record.incarnation > incarnation, 30)
             return accusation

@@ -62,7 +62,7 @@ def accusation(accuser: Node, subject: Node | MemberId, incarnation: int) -> Cla
     """Sign an accusation as an accuser with a valid key can."""
     about = subject.id if isinstance(subject, Node) else subject
     body = encode_accusation(accuser.id, about, incarnation)
-    signature = accuser.engine.suspicions._sign(body)
+    signature = accuser.engine.local._sign(body)
     return Claim(Accusation(signature + body, accuser.id, about, incarnation))
 
 

@@ -189,8 +189,8 @@ def test_accusation_from_the_far_side_of_a_split_shares_no_evidence():
             report_silent(world, neighbor, victim, observer)
         report_silent(world, others[0], neighbor, observer)
         report_silent(world, others[-1], others[1], observer)
-        assert observer.engine.suspicions.shares_evidence(others[1].id)
-        assert not observer.engine.suspicions.shares_evidence(neighbor.id)
+        assert observer.engine.suspicions.mass_failure.shares_evidence(others[1].id)
+        assert not observer.engine.suspicions.mass_failure.shares_evidence(neighbor.id)
 
 
 @pytest.mark.slow
@@ -212,5 +212,5 @@ def test_lone_survivor_of_a_mass_exit_waits_for_no_confirmations():
 
 
 def report_silent(world, accuser, subject, observer):
-    accusation = accuser.engine.suspicions.sign_accusation(accuser.engine.membership.get(subject.id), host_silent=True)
+    accusation = accuser.engine.suspicions.accuser.accuse(accuser.engine.membership.get(subject.id), host_silent=True)
     deliver(world, accuser, observer, Claim(accusation))

@@ -59,7 +59,7 @@ def test_repeated_evictions_remove_no_member() -> None:
     for turn in range(6_000):
         member = evil.engine.membership.get(victim.id)
         assert member is not None
-        deliver(world, evil, nodes[turn % 3], evil.engine.suspicions.evict(world.now, member, prune=True))
+        deliver(world, evil, nodes[turn % 3], evil.engine.suspicions.accuser.evict(world.now, member, prune=True))
         world.run(0.01)
     world.run(10.0)
     assert all_alive(nodes)

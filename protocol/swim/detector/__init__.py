@@ -3,8 +3,10 @@
 Read in this order:
 
     probe             the probe cycle; probe_ring chooses its targets, and probe_attempt runs its relays and dial
-    suspicion         the findings about a suspect, and the timeout for each
-    suspicion_table   from accusation to failure
+    suspicion         when a member fails: the findings about a suspect, the timeout for each, and the verdict
+    suspicion_table   the open suspicions and their timers; accuser signs accusations
+    final_probe       the last pings before a verdict
+    mass_failure      one probe as the witness for many silent hosts
     stall             detecting pauses of this process
     ping              the tables of awaited acks and dials, and the pings relayed for other members
     corroboration     checking another member's accusation directly

@@ -59,7 +59,8 @@ class RingCheck:
         context = self._context
         suspicion = self._suspicions.suspicion(id)
         self._unsent.append(id)
-        if self._suspicions.is_in_mass_failure(id) or (suspicion is not None and suspicion.finding is Finding.REFUSED):
+        is_refused = suspicion is not None and suspicion.finding is Finding.REFUSED
+        if is_refused or self._suspicions.mass_failure.includes(id):
             context.timers.arm(max(now, self._began_at + context.settings.probe_interval_s), Timer.RING)
 
     def handle_timer(self, now: float) -> None:

@@ -232,7 +232,7 @@ class JoinCheck:
         holder = context.membership.writable(holder.id)
         context.record_evidence(now, holder, "superseded", by=context.own_id, note=why)
         was_live = holder.is_live
-        eviction = self._suspicion_table.evict(now, holder, prune=False)
+        eviction = self._suspicion_table.accuser.evict(now, holder, prune=False)
         context.membership.apply(now, eviction)
         if was_live:
             self._suspicion_table.accuse(now, holder, ())
