@@ -22,6 +22,7 @@ from shoal.simulations.faults.process import (
     Restart,
     Retag,
     Start,
+    Starve,
     Stop,
     Stutter,
     Twin,
@@ -64,6 +65,7 @@ AnyFault = (
     | Revoke
     | SendMessage
     | Start
+    | Starve
     | Stutter
     | Twin
     | UseKey
@@ -106,6 +108,7 @@ __all__ = [
     "Revoke",
     "SendMessage",
     "Start",
+    "Starve",
     "Stop",
     "Stutter",
     "Twin",

@@ -11,6 +11,7 @@ from shoal.protocol.wire.statement import CAPABILITIES
 from shoal.simulations.faults.fault import Fault
 from shoal.simulations.faults.joining import keep_joining
 from shoal.simulations.world import World
+from shoal.simulations.world.cpu import Cpu
 from shoal.simulations.world.later_version import change_version
 from shoal.simulations.world.node import Node
 
@@ -251,6 +252,32 @@ class Stutter(NodeFault, frozen=True):
 
     def text(self) -> str:
         return f"n{self.node} runs {self.go_s:g} s out of every {self.go_s + self.stop_s:g} s for {self.for_s:g} s"
+
+
+class Starve(NodeFault, frozen=True):
+    """Limit a process to a share of a core, as a container's CPU limit does. One process can be limited at a time."""
+
+    millicores: float
+    for_s: float
+
+    def apply_to(self, world: World, node: Node) -> None:
+        """Make each of its steps take time, until the limit is lifted."""
+        cpu = world.cpu = Cpu(world, cores=1, slowdown=1_000 / self.millicores, only=node)
+
+        def lift() -> None:
+            cpu.slowdown = 0.0  # it still has to work through its backlog
+            if world.cpu is cpu:
+                world.cpu = None
+
+        world.notify("starve", node, f"at {self.millicores:g} millicores")
+        world.after(self.for_s, lift)
+
+    @property
+    def lasts_s(self) -> float:
+        return self.for_s
+
+    def text(self) -> str:
+        return f"n{self.node} is limited to {self.millicores:g} millicores for {self.for_s:g} s"
 
 
 class Retag(NodeFault, frozen=True):

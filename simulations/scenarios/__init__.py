@@ -44,6 +44,7 @@ from shoal.simulations.scenarios.processes import (
     rolling_upgrade,
     slow_member,
     stalled_process,
+    starved_member,
     steady,
     twin,
 )
@@ -82,6 +83,7 @@ SCENARIOS: dict[str, Scenario] = {
         rolling_upgrade,
         seats_partition,
         slow_member,
+        starved_member,
         stalled_process,
         steady,
         stolen_key,

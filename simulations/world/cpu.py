@@ -6,6 +6,7 @@ queues up and its timers become overdue. An idle process handles its first input
 that have slept.
 
     world.cpu = Cpu(world, cores=2)
+    world.cpu = Cpu(world, cores=1, slowdown=100, only=node)    # a container that is limited to 10 millicores
 """
 
 from dataclasses import dataclass
@@ -24,6 +25,8 @@ INPUT_S = 0.000_2
 shares its core. They add up to the 1 ms/s that each of 200 idle agents uses."""
 CLAIM_S = 0.000_03
 """Per claim received."""
+ACCEPT_S = 0.000_5
+"""To accept a connection, even if its dialer has already closed it."""
 EFFECT_S: dict[type, float] = {
     Send: 0.000_15,
     Changed: 0.000_6,  # a signature check, a log line and an event
@@ -50,8 +53,12 @@ class _Runnable:
 class Cpu:
     """The cores that all nodes of a world share."""
 
-    def __init__(self, world: "World", cores: int, slowdown: float = 1.0) -> None:
-        """`slowdown` multiplies all CPU times, so that a small cluster can stand in for a large one."""
+    def __init__(self, world: "World", cores: int, slowdown: float = 1.0, only: Node | None = None) -> None:
+        """`slowdown` multiplies all CPU times, so that a small cluster can stand in for a large one.
+
+        With `only`, the other nodes stay infinitely fast.
+        """
+        self._only = only
         self._world = world
         self.slowdown = slowdown
         self._free_at = [0.0] * cores
@@ -67,8 +74,14 @@ class Cpu:
             cost_s += EFFECT_S.get(type(effect), 0.0)
         self.charge(node, cost_s)
 
+    def charge_accept(self, node: Node) -> None:
+        """Charge a process for accepting a connection."""
+        self.charge(node, ACCEPT_S)
+
     def charge(self, node: Node, cost_s: float) -> None:
         """Keep a process busy until it has had this much CPU time."""
+        if self._only is not None and node is not self._only:
+            return
         process = self._runnable.get(node)
         if process is not None and process.life == node.life:
             process.owed_s += cost_s

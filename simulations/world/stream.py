@@ -197,6 +197,8 @@ class ObjectStreams:
 
     def _answer(self, link: SimulatedStream, back_s: float) -> None:
         """Make the accepting side identify itself and check the dialer. A paused process does neither."""
+        if self._world.cpu is not None:
+            self._world.cpu.charge_accept(link.ends[1].node)
         self._world.deliver(link.ends[0].node, back_s, lambda _: self._propose(link, 0))
         self._propose(link, 1)
 

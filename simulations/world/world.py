@@ -57,6 +57,9 @@ class CpuModel(Protocol):
     def charge_step(self, node: Node, effects: list[Effect], claim_count: int) -> None:
         """Charge a process for one call of its engine."""
 
+    def charge_accept(self, node: Node) -> None:
+        """Charge a process for accepting a connection."""
+
 
 class World:
     """Times are virtual seconds."""
