@@ -22,6 +22,10 @@ datagram, and five small ones. The ack of a padded ping is padded too, and ends 
 Random loss hits both sizes alike, so at any loss rate fewer than one test in 50,000 gives a false positive. A round
 without any ack leads to the reachability test. The path is distrusted from the first failed round, so that messages
 take a tunnel without waiting for the verdict.
+
+A member that is merely behind looks like a faulty path, and a round adds ten datagrams to its queue. So a round whose
+small pings are all late is the last, and a member that is accused or has just refuted must first answer one small ping
+in time.
 """
 
 from dataclasses import dataclass
@@ -29,6 +33,7 @@ from dataclasses import dataclass
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.ping import Pinger, ignore_answer
+from shoal.protocol.swim.detector.suspicion_table import RESUMED_INTERVALS
 from shoal.protocol.swim.effects import DatagramsBlocked, PathChanged
 from shoal.protocol.swim.gossip.gossiper import PAYLOAD_CAPACITY, Gossiper
 from shoal.protocol.swim.member_events import MemberEvent
@@ -72,8 +77,9 @@ class _Check:
     is_awake: bool = False
     """Whether the second stream reached the member."""
     was_reached: bool = False
+    is_size_test: bool = False
+    """Which of the two tests is running."""
     round_count: int = 0
-    """Rounds of the size test so far, or 0 during the reachability test."""
     small_acks: int = 0
 
 
@@ -109,6 +115,16 @@ class DatagramCheck:
         """Return whether the path to a member is known or suspected to drop datagrams."""
         return id in self._context.paths or now < self._distrusted_until.get(id, now)
 
+    def may_be_behind(self, now: float, id: MemberId) -> bool:
+        """Return whether a member is accused or has recently refuted, so that a backlog would explain its silence."""
+        context = self._context
+        member = context.membership.get(id)
+        is_accused = member is not None and bool(member.entry.accusations)
+        times = context.times.find(id)
+        recent_s = RESUMED_INTERVALS * context.settings.probe_interval_s
+        has_resumed = times is not None and now - times.resumed_at < recent_s
+        return is_accused or has_resumed
+
     def forget(self, now: float, id: MemberId) -> None:
         """Drop what is known about the path to a member that is no longer live."""
         del now
@@ -143,7 +159,7 @@ class DatagramCheck:
         if id in context.paths:
             self.recheck(now, id)
         elif check is not None:
-            if not check.round_count:
+            if not check.is_size_test:
                 check.needs_size_test = True
                 self._distrust(now, id)
         elif id not in self._tested_at or now >= self._tested_at[id] + SIZE_PAUSE_S:
@@ -153,7 +169,7 @@ class DatagramCheck:
             self._tested_at[id] = now
             check = self._underway[id] = _Check(id, needs_size_test=True)
             if self._gossip.proofs.is_proven(id, address):
-                self._run_round(now, check)
+                self._begin_size_test(now, check)
             else:  # large pings could be aimed at a third party
                 self._ask(now, check)
 
@@ -219,16 +235,21 @@ class DatagramCheck:
         if not (self._underway or self._context.paths):
             return
         check = self._underway.get(sender)
-        if check is not None and not check.round_count:
+        if check is not None and not check.is_size_test:
             check.was_reached = True
             if check.needs_size_test and sender not in self._context.paths:
-                self._run_round(now, check)
+                self._begin_size_test(now, check)
             else:
-                del self._underway[sender]
+                self._abandon(check)
         if self._context.paths.get(sender) is PathCondition.TCP_ONLY:
             self._trust(now, sender)
         else:
             self.recheck(now, sender)
+
+    def _abandon(self, check: _Check) -> None:
+        """End a check that found nothing against the path. A tunnel would only be more work for a slow member."""
+        del self._underway[check.id]
+        self._distrusted_until.pop(check.id, None)
 
     def _report_blocked(self, now: float, id: MemberId) -> None:
         context = self._context
@@ -246,6 +267,21 @@ class DatagramCheck:
 
     def _full_padding(self, id: MemberId) -> int:
         return max(self._gossip.room(id, False), PAYLOAD_CAPACITY) - PADDED_PING_OVERHEAD
+
+    def _begin_size_test(self, now: float, check: _Check) -> None:
+        def done(at: float, answered: bool) -> None:
+            if self._underway.get(check.id) is not check:
+                return
+            if answered:
+                self._run_round(at, check)
+            else:
+                self._abandon(check)
+
+        check.is_size_test = True
+        if self.may_be_behind(now, check.id):
+            self._pinger.ask(now, check.id, self._round_s(check.id), done, padding=0)
+        else:
+            self._run_round(now, check)
 
     def _run_round(self, now: float, check: _Check) -> None:
         def count(at: float, answered: bool) -> None:
@@ -270,12 +306,18 @@ class DatagramCheck:
             self._pinger.ask(now, check.id, wait_s, count, introduce=not index, padding=0)
 
     def _end_round(self, now: float, check: _Check) -> None:
+        is_behind = check.was_reached and not check.small_acks
+        if is_behind:
+            self._abandon(check)
+            return
         self._distrust(now, check.id)
         if check.small_acks >= SMALL_ACKS_MIN:
             del self._underway[check.id]
             self._context.paths[check.id] = PathCondition.SMALL_MTU
             self._context.emit(PathChanged(check.id, PathCondition.SMALL_MTU))
-        elif not check.small_acks and not check.was_reached:
+        elif not check.small_acks:
+            check.is_size_test = False
+            check.needs_size_test = False
             check.round_count = 0
             self._ask(now, check)
         elif check.round_count < ROUNDS_MAX:

@@ -64,6 +64,7 @@ class Tunnels:
         self._check = check
         self.doubt = check.doubt
         """Reports that a member's datagrams seem to get lost."""
+        self.may_be_behind = check.may_be_behind
         self._streams: dict[int, _Tunnel] = {}
         self._preferred: dict[MemberId, _Tunnel] = {}
         """The tunnel used for sending to each peer. There are two if both sides dialed at once."""
