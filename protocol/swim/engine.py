@@ -492,6 +492,7 @@ class Engine(Components):
         """Handle an authenticated datagram whose claims have been verified."""
         context = self.context
         self.check_stall(now)
+        self.local.repeat_refutation(now)
         first = packet.messages[0] if packet.messages else None
         if type(first) is FactBatch:
             self.fact_inbox.handle(now, sender, first, packet)
@@ -629,6 +630,9 @@ class Engine(Components):
         """Run the timers that are due, up to a limit per call. `next_deadline` shows whether any remain."""
         context = self.context
         self.check_stall(now)
+        if context.behind_at < now:
+            self.local.handle_caught_up()
+        self.local.repeat_refutation(now)
         for timer, about in context.timers.drain_due(now):
             self._timers[timer](now, *(() if about is None else (about,)))
         return context.drain()

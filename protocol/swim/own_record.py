@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import blake2b
+from math import inf
 
 from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
@@ -52,6 +53,8 @@ REFUTATIONS_BURST = 8
 REFUTATION_PAUSE = 0.5
 """Probe intervals between refutations after the burst. This bounds the cost of a member that accuses every new
 incarnation, and is still far below the shortest suspicion timeout."""
+REPEAT_PAUSE = 2
+"""Probe intervals between the records of a node that is still behind after a refutation."""
 DOUBT_PAUSE = 10
 DOUBTS_BURST = 3
 """Rate limit for accusations that raise this node's awareness score: three, then one per ten probe intervals, from all
@@ -125,6 +128,8 @@ class OwnRecord:
         self._refutations = Budget(self._refutation_pause_s, REFUTATIONS_BURST)
         self._doubts = Budget(DOUBT_PAUSE * context.settings.probe_interval_s, DOUBTS_BURST)
         self._accused_incarnation = -1
+        self._repeat_at = inf
+        """When to repeat the last refutation, unless this node has caught up with its input by then."""
         self.record, self.large_tags = self._compose(profile, incarnation, has_left=False)
         """`large_tags` are those that the signed record has no space for. `record.tags` includes them."""
         self.publish_tags: Callable[[float, bytes | None], None] = lambda _now, _value: None
@@ -397,6 +402,23 @@ class OwnRecord:
         if self._accused_incarnation == self.incarnation and not self.has_left:
             self._refute(now)
 
+    def repeat_refutation(self, now: float) -> None:
+        """Publish a new record if this node has been behind with its input ever since it last did.
+
+        A new probe would wait behind that input, and so would the accusation that follows. The record spares it both,
+        because members do not probe a member that has just refuted. The records stop when the process does.
+        """
+        if now >= self._repeat_at and not self.has_left:
+            self._publish_refutation(now)
+
+    def handle_caught_up(self) -> None:
+        """Stop repeating the last refutation."""
+        self._repeat_at = inf
+
+    def _publish_refutation(self, now: float) -> None:
+        self._repeat_at = now + REPEAT_PAUSE * self._context.settings.probe_interval_s
+        self._publish(now, self.profile, self.incarnation + 1)
+
     def _refute(self, now: float) -> bool:
         """Increment the incarnation, or schedule that if the rate limit is exceeded. Return whether it was done now."""
         context = self._context
@@ -407,7 +429,7 @@ class OwnRecord:
             return False
         context.counters.refutations += 1
         context.emit(Refuted())
-        self._publish(now, self.profile, self.incarnation + 1)
+        self._publish_refutation(now)
         return True
 
     def renamed(self, display_name: str) -> Profile:

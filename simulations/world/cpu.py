@@ -44,6 +44,7 @@ class _Runnable:
 
     node: Node
     life: int
+    since: float
     owed_s: float
     """Work that has not been assigned to a core yet."""
     input_count: int = 0
@@ -86,7 +87,7 @@ class Cpu:
         if process is not None and process.life == node.life:
             process.owed_s += cost_s
         else:
-            process = self._runnable[node] = _Runnable(node, node.life, cost_s)
+            process = self._runnable[node] = _Runnable(node, node.life, self._world.now, cost_s)
             self._assign_slice(process)
 
     def _assign_slice(self, process: _Runnable) -> None:
@@ -101,6 +102,7 @@ class Cpu:
     def _resume(self, process: _Runnable) -> None:
         if process.life != process.node.life:
             return
+        process.node.longest_busy_s = max(process.node.longest_busy_s, self._world.now - process.since)
         while process.owed_s < SLICE_S and self._step(process):
             pass
         if process.owed_s:

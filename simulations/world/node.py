@@ -128,6 +128,8 @@ class Node:
     """Whether the whole machine crashed, so that no kernel closes or refuses connections."""
     life: int = 0
     """Incremented on each crash, so that events meant for an earlier process can be discarded."""
+    longest_busy_s: float = 0.0
+    """With a CPU model, the longest time for which it has had work left."""
     paused_until: float = 0.0
     """The whole process is stopped until then: timers and sockets."""
     blocked_until: float = 0.0

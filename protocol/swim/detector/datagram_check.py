@@ -120,10 +120,8 @@ class DatagramCheck:
         context = self._context
         member = context.membership.get(id)
         is_accused = member is not None and bool(member.entry.accusations)
-        times = context.times.find(id)
         recent_s = RESUMED_INTERVALS * context.settings.probe_interval_s
-        has_resumed = times is not None and now - times.resumed_at < recent_s
-        return is_accused or has_resumed
+        return is_accused or context.times.has_refuted_since(id, now - recent_s)
 
     def forget(self, now: float, id: MemberId) -> None:
         """Drop what is known about the path to a member that is no longer live."""

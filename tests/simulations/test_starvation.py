@@ -1,0 +1,87 @@
+"""A member that is behind with its input is left alone while it shows that it is alive, and no longer."""
+
+from statistics import median
+
+import pytest
+
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import ChangeKind
+from shoal.simulations.faults import Starve
+from shoal.simulations.run import Run
+from shoal.simulations.scenarios import SCENARIOS
+from shoal.simulations.world import ObjectTransport, World
+from tests.simulations.playbook import HOUR_S, all_see, changes, failures
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(
+    ("nodes", "options"),
+    [(100, {}), pytest.param(500, {"beginning": "settled"}, marks=pytest.mark.long)],
+)
+def test_starved_member_catches_up_without_a_false_verdict(nodes, options):
+    scenario = SCENARIOS["starved_member"]
+    run = Run(scenario.plan(1, nodes, options), scenario)
+    assert run.carry_out("").violations == ()
+    assert max(node.longest_busy_s for node in run.nodes) > 10, "it was never far behind"
+
+
+def pause_until_suspected(world, node):
+    while not any(changes(observer, ChangeKind.SUSPECT, node) for observer in world.nodes):
+        world.pause(node, 0.2)
+        world.run(0.1)
+
+
+def behind(seed, *, loss=0.0):
+    """Return a cluster of 40 with a member that has refuted a suspicion, and is about ten seconds behind."""
+    world = World(seed, transport=ObjectTransport)
+    slow = world.settled(40)[-1]
+    world.network.loss = loss
+    world.run(2.0)
+    Starve(slow.index, 5, HOUR_S).apply(world)
+    pause_until_suspected(world, slow)
+    world.pause(slow, 3.0)
+    world.run(9.0)
+    assert len(slow.backlog) > 50
+    assert not failures(world.nodes)
+    return world, slow
+
+
+FAULTS = {
+    "hang": (lambda world, node: world.pause(node, HOUR_S), 14),
+    "kill": (lambda world, node: world.crash(node), 4),
+    "power cut": (lambda world, node: world.crash(node, host=True), 14),
+}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_member_that_dies_while_it_is_behind_is_detected(fault):
+    apply, longest_s = FAULTS[fault]
+
+    def detection_s(seed):
+        world, slow = behind(seed)
+        apply(world, slow)
+        return world.run_until(lambda: all_see(world.nodes, slow, Status.FAILED), 60.0, 0.1)
+
+    times_s = [detection_s(seed) for seed in range(1, 6)]
+    assert median(times_s) <= longest_s, times_s
+
+
+@pytest.mark.parametrize("loss", [0.0, 0.05])
+def test_records_stop_once_it_has_caught_up(loss):
+    world, slow = behind(1, loss=loss)
+    world.cpu.slowdown = 1.0
+    world.run(5.0)
+    incarnation = slow.engine.local.incarnation
+    world.run(30.0)
+    assert slow.engine.local.incarnation == incarnation
+    assert not failures(world.nodes)
+
+
+def test_member_with_spare_cpu_refutes_once():
+    world = World(1, transport=ObjectTransport)
+    paused = world.settled(10)[-1]
+    incarnation = paused.engine.local.incarnation
+    pause_until_suspected(world, paused)
+    world.run(30.0)
+    assert paused.engine.local.incarnation == incarnation + 1
