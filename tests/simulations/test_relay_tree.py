@@ -127,6 +127,20 @@ def test_overloaded_hosts_do_not_multiply_the_traffic():
     assert measure(fleet, Fleet.deploy).sent_bytes <= 1.5 * idle.sent_bytes
 
 
+def test_saturated_cores_cause_no_storm_of_failovers():
+    def burst(fleet):
+        for number in range(10):
+            for node in fleet.nodes:
+                fleet.world.put_fact(node, b"%d" % number, bytes(100))
+            fleet.world.run(0.1)
+        fleet.change_steadily(3.0)
+
+    idle = measure(Fleet(24, 0), burst)
+    fleet = Fleet(24, 0)
+    fleet.world.cpu = Cpu(fleet.world, cores=2, slowdown=6)
+    assert measure(fleet, burst).sent_bytes <= 1.1 * idle.sent_bytes
+
+
 def test_no_timer_remains_when_changes_stop():
     fleet = Fleet(12, 1, loss=0.1)
     fleet.measure(Fleet.lose_hosts)

@@ -3,7 +3,7 @@
 A failover sends facts a second time. If a member was only slow, that makes it slower, and the next member too. Overload
 must therefore lengthen the timeouts, while a single sick host or link must not. Overload rarely affects one member
 alone, so it takes late acks from two, or this node's own late timers. Those are slight even on a saturated host, so
-they also make a single late ack count.
+they also make a single late ack count, but only briefly: overload soon delays another ack, and a stall does not.
 """
 
 from collections import OrderedDict
@@ -24,6 +24,8 @@ STEADY_SHARE = 0.05
 """Two round trips that differ by no more than this share are steady."""
 MEMORY_INTERVALS = 10
 """Probe intervals for which a late ack is remembered."""
+SINGLE_MEMORY_FACTOR = 2
+"""One member's late ack counts as overload for this many times its delay, or probe intervals if that is longer."""
 SPREAD_MAX = 4
 """Overload is believed to delay one member up to this many times as much as the next."""
 LATE_MEMBERS_MAX = 8
@@ -72,15 +74,19 @@ class Congestion:
         delay_s = rtt_s - (self.typical_rtt_s(now) or 0.0)
         if delay_s <= self._late_s:
             return
-        self._remember(now, peer, delay_s)
+        interval_s = self._context.settings.probe_interval_s
+        memory_s = MEMORY_INTERVALS * interval_s
+        self._remember(now, peer, delay_s, memory_s)
         if self._local_delay_s > 0:
-            self._remember(now, self._context.own_id, delay_s)
+            brief_s = SINGLE_MEMORY_FACTOR * max(delay_s, interval_s)
+            self._remember(now, self._context.own_id, delay_s, min(brief_s, memory_s))
 
-    def _remember(self, now: float, peer: MemberId, delay_s: float) -> None:
+    def _remember(self, now: float, peer: MemberId, delay_s: float, memory_s: float) -> None:
+        forgotten_at = now + memory_s
         earlier = self._late_acks.get(peer)
         if earlier is not None and now < earlier.forgotten_at:
             delay_s = max(delay_s, earlier.delay_s)
-        forgotten_at = now + MEMORY_INTERVALS * self._context.settings.probe_interval_s
+            forgotten_at = max(forgotten_at, earlier.forgotten_at)
         put_bounded(self._late_acks, peer, _LateAck(delay_s, forgotten_at), LATE_MEMBERS_MAX, refresh=True)
 
     def delay_s(self, now: float) -> float:
@@ -103,6 +109,10 @@ class Congestion:
     def is_overloaded(self, now: float) -> bool:
         """Return whether acks are expected to be late."""
         return self.delay_s(now) > self._late_s
+
+    def has_late_acks(self, now: float) -> bool:
+        """Return whether recent acks show overload, and not only this node's timers."""
+        return self._shared_delay_s(now) > self._late_s
 
     def is_outlier(self, now: float, rtt_s: float) -> bool:
         """Return whether a round trip is too long for the datacenter's distance. Under overload, none is."""

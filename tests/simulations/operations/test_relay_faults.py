@@ -1,6 +1,7 @@
 """Changes reach healthy hosts in time when a relay, or the path to one, is slow or gone."""
 
 from itertools import product
+from random import Random
 
 import pytest
 import trio
@@ -55,6 +56,44 @@ def test_a_stall_does_not_delay_a_later_failover(size, position):
         assert max(await time_deploys(owners, ring, pause_s=0.1)) <= 1.5
 
     simulate(script, size)
+
+
+def delay_timers(monkeypatch, mean_s):
+    """Serve every engine's timers late, by up to twice `mean_s`, as a busy host does."""
+    next_deadline = Driver.next_deadline.fget
+
+    def late_deadline(self):
+        due = next_deadline(self)
+        return due + Random(due).uniform(0, 2 * mean_s)
+
+    monkeypatch.setattr(Driver, "next_deadline", property(late_deadline))
+
+
+@pytest.mark.parametrize("late_s", [0.004, 0.012, *long_cases(0.0, 0.008)])
+@pytest.mark.parametrize("quiet_s", [5, 20])
+def test_a_stall_does_not_delay_a_failover_on_busy_hosts(monkeypatch, late_s, quiet_s):
+    async def script(cluster):
+        await trio.sleep(10)
+        root, *ring = in_ring_order(cluster.machines)
+        await time_deploys(ring, ring)
+        await root.pause()
+        for owner in ring:
+            await time_deploy(owner, [owner])
+        await trio.sleep(2)
+        root.resume()
+        await trio.sleep(quiet_s)
+        await root.lose()
+        async with trio.open_nursery() as nursery:
+            for owner in ring:
+                nursery.start_soon(time_failover, owner, ring)
+
+    async def time_failover(owner, readers):
+        times_s.append(await time_deploy(owner, readers))
+
+    times_s = []
+    delay_timers(monkeypatch, late_s)
+    simulate(script, 5)
+    assert max(times_s) <= 1.5
 
 
 @pytest.mark.parametrize(
