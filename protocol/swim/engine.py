@@ -121,6 +121,11 @@ class Engine(Components):
             MemberEvent.SEATS_CHANGED: (self.seat_conflict.settle,),
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
             MemberEvent.SELF_INVITED: (self._rejoin,),
+            MemberEvent.SEED_RELEASED: (
+                self.gossip.handle_seed_released,
+                self.watches.handle_seed_released,
+                self.fact_tree.handle_seed_released,
+            ),
         }
 
     def _build_timers(self) -> dict[Timer, Callable[..., None]]:

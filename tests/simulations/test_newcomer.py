@@ -1,0 +1,155 @@
+"""A newcomer spares its seed until the member list arrives, and does not send that list back."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from shoal.protocol.purpose import Purpose
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Dial, Effect, Send
+from shoal.protocol.swim.relay.ring import EVERYONE
+from shoal.protocol.wire.fact import Fact
+from shoal.protocol.wire.statement import Record, Statement
+from shoal.simulations.world import Node, ObjectTransport, Step, World
+from shoal.simulations.world.sealed_transport import SealedTransport
+from tests.simulations.playbook import all_alive, all_see
+
+KEY = b"service"
+STEP_S = 0.000_1
+
+
+class Output:
+    """A watcher that collects the effects of one node."""
+
+    def __init__(self, world: World, node: Node) -> None:
+        self.effects: list[Effect] = []
+        self._node = node
+        world.watch(self, routine=True)
+
+    def see_step(self, step: Step) -> None:
+        if step.node is self._node:
+            self.effects += step.effects
+
+    def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
+        pass
+
+    def statements(self) -> Iterator[Statement]:
+        """Yield the statements that it has sent in datagrams."""
+        for effect in self.effects:
+            if isinstance(effect, Send):
+                yield from (claim.statement for claim in effect.packet.claims)
+
+
+def cluster_with_facts(size: int) -> tuple[World, list[Node]]:
+    world = World(1, transport=SealedTransport)
+    members = world.cluster(size)
+    for member in members:
+        world.put_fact(member, KEY, b"old")
+    world.run(15.0)
+    return world, members
+
+
+def join_until_seed_stalls(world: World, seed: Node, stall_s: float) -> Node:
+    """Start a node with a fact, whose seed admits it and then stalls before it has sent the member list."""
+    newcomer = world.add()
+    world.put_fact(newcomer, KEY, b"new")
+    world.join(newcomer, seed)
+    assert world.run_until(lambda: newcomer.engine.membership.live_count > 1, 1.0, STEP_S) is not None
+    world.pause(seed, stall_s)
+    return newcomer
+
+
+def all_have_fact(nodes: list[Node], owner: Node) -> bool:
+    return all(node.engine.membership.facts.get(owner.id, KEY) is not None for node in nodes)
+
+
+def test_newcomer_sends_no_gossip_facts_probes_or_watches_before_the_list() -> None:
+    world, members = cluster_with_facts(1)  # another member could send the list
+    newcomer = join_until_seed_stalls(world, members[0], 3.0)
+    output = Output(world, newcomer)
+    world.run(2.9)
+    assert not newcomer.joins
+    purposes = {effect.purpose for effect in output.effects if isinstance(effect, Dial)}
+    assert not newcomer.engine.counters.gossip_rounds
+    assert not any(isinstance(statement, Fact) for statement in output.statements())
+    assert not purposes & {Purpose.WATCH, Purpose.SYNC}
+    assert not newcomer.engine.counters.probes
+
+
+def test_facts_probes_and_watches_follow_the_list_at_once() -> None:
+    world, members = cluster_with_facts(8)
+    newcomer = join_until_seed_stalls(world, members[0], 1.0)
+    assert world.run_until(lambda: bool(newcomer.joins), 2.0, 0.001) is not None
+    assert world.run_until(lambda: all_have_fact(members, newcomer), 0.1, 0.001) is not None
+    world.run(1.0)
+    assert newcomer.engine.counters.probes
+    assert len(newcomer.engine.watches.watched) == 2
+
+
+@pytest.mark.parametrize("stall_s", [0.001, 3.0])
+def test_newcomer_does_not_send_the_list_back(stall_s: float) -> None:
+    world, members = cluster_with_facts(8)
+    newcomer = join_until_seed_stalls(world, members[0], stall_s)
+    output = Output(world, newcomer)
+    world.run(stall_s + 3.0)
+    assert all_alive(world.nodes)
+    others = {member.id for member in members[1:]}  # the seed refutes a suspicion, which is news
+    assert not {one.id for one in output.statements() if isinstance(one, Record)} & others
+    assert not {one.owner for one in output.statements() if isinstance(one, Fact)} & others
+
+
+def test_newcomer_resumes_its_work_once_its_join_has_failed() -> None:
+    world, members = cluster_with_facts(4)
+    newcomer = join_until_seed_stalls(world, members[0], 1_000.0)
+    assert world.run_until(lambda: bool(newcomer.joins), 15.0, 0.01) is not None
+    assert newcomer.joins[0].peer is None
+    world.run(1.1)
+    assert newcomer.engine.counters.probes
+    assert newcomer.engine.counters.gossip_rounds
+    assert not newcomer.engine.fact_tree.outbox
+
+
+@pytest.mark.parametrize("is_joined", [False, True])
+def test_stalled_seed_does_not_delay_a_join_with_another_member(is_joined: bool) -> None:
+    world, (seed, *others) = cluster_with_facts(4)
+    newcomer = join_until_seed_stalls(world, seed, 1_000.0)
+    if is_joined:
+        world.join(others[0], newcomer)
+    else:
+        world.join(newcomer, others[0])
+    assert world.run_until(lambda: all_have_fact(others, newcomer), 2.0, 0.01) is not None
+
+
+def test_waiting_newcomer_relays_no_facts_to_its_seed() -> None:
+    world, members = cluster_with_facts(2)
+    newcomer = join_until_seed_stalls(world, members[0], 3.0)
+    output = Output(world, newcomer)
+    fact = members[1].engine.membership.facts.get(members[1].id, KEY)
+    assert fact is not None
+    newcomer.engine.fact_tree.serve(world.now, EVERYONE, [fact])
+    world.perform_request(newcomer, newcomer.engine.context.drain())
+    world.run(1.0)
+    assert fact not in output.statements()
+
+
+def two_clusters() -> tuple[World, list[Node], list[Node]]:
+    world = World(1, transport=ObjectTransport)
+    left = world.cluster(8)
+    right = world.cluster(8)
+    world.run(10.0)
+    return world, left, right
+
+
+def test_member_that_joins_another_cluster_spreads_its_list() -> None:
+    world, left, right = two_clusters()
+    world.join(left[0], right[0])
+    assert world.run_until(lambda: all_alive(world.nodes), 1.5, 0.01) is not None
+
+
+def test_newcomer_merges_the_clusters_of_its_seeds() -> None:
+    world, left, right = two_clusters()
+    newcomer = world.add()
+    world.join(newcomer, left[0])
+    world.join(newcomer, right[0])
+    assert world.run_until(lambda: all_see(world.nodes, newcomer, Status.ALIVE), 0.1, 0.01) is not None
+    assert world.run_until(lambda: all_alive(world.nodes), 3.0, 0.01) is not None
