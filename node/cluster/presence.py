@@ -19,7 +19,8 @@ from shoal.node.cluster.founding import Founding
 from shoal.node.cluster.seed_list import resolve_source
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.config.config import Config
-from shoal.node.config.seed_source import parse_source
+from shoal.node.config.seed_source import SrvName, parse_source
+from shoal.node.runtime.host import new_rng
 from shoal.node.storage.state import State
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
@@ -214,10 +215,16 @@ class Presence:
         return frozenset(member.address for member in self._membership if member.is_live and member.id != own_id)
 
     async def _resolve_seed(self, seed: str) -> list[Address]:
-        """Resolve a seed. Stored seeds come from the API, so only configured ones may name a file or SRV records."""
-        if seed in self._configured_seeds and (source := parse_source(seed)) is not None:
-            return await resolve_source(source, self._dialer.resolve, has_joined=self.seeds.joined)
-        return await self._dialer.resolve(seed)
+        """Return a seed's addresses in random order, so that they share the joins. SRV records keep their priority."""
+        # Stored seeds come from the API, so only configured ones may name a file or SRV records.
+        source = parse_source(seed) if seed in self._configured_seeds else None
+        if source is None:
+            addresses = await self._dialer.resolve(seed)
+        else:
+            addresses = await resolve_source(source, self._dialer.resolve, has_joined=self.seeds.joined)
+        if isinstance(source, SrvName):
+            return addresses
+        return new_rng().sample(addresses, len(addresses))
 
     def _on_first(self) -> None:
         self._state.put_founder()

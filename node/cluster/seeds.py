@@ -1,4 +1,6 @@
-"""Joining through seeds: all of them at startup, then retries with exponential backoff.
+"""Joining through seeds: all of them at startup, then retries with exponential backoff and jitter.
+
+The seeds take turns in random order. The first to respond sends the member list, and the rest send only what differs.
 
 A seed is a name with any number of addresses, which include this node's own if all nodes share one DNS name. A seed is
 settled once each of its addresses belongs to a member or was tried recently. Checking every address merges two halves
@@ -27,10 +29,11 @@ from math import inf
 import trio
 
 from shoal.node.cluster.attempt import Attempt
-from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, RETRY_FIRST_S, Dialer
+from shoal.node.cluster.dialer import CLEAR_REFUSALS_MAX, HEAD_START_S, RETRY_FIRST_S, Dialer
 from shoal.node.cluster.seed_rejections import SeedRejections
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.process.periodic import until_due_s
+from shoal.node.runtime.host import new_rng
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.transport.resolver import NoSuchName
 from shoal.protocol.address import Address
@@ -41,6 +44,8 @@ from shoal.protocol.swim.peer_table import SEED_WAIT_S
 
 RETRY_LONGEST_S = 30.0
 """The upper limit of the backoff."""
+JITTER_SHARE = 0.5
+"""Each backoff is shortened by up to this share, so that nodes that start together do not retry together."""
 PASSING_REFUSALS_S = 30.0
 """How long to retry after a name conflict or a full cluster."""
 REASONS_SHOWN_MAX = 3
@@ -78,6 +83,7 @@ class Seeds:
         """`live_addresses` returns the addresses of the other live members. `resolve` defaults to the dialer's."""
         self._supervisor = supervisor or Supervisor()
         self._dialer = dialer
+        self._rng = new_rng()
         self._resolve = resolve or dialer.resolve
         self._live_addresses = live_addresses
         self._knows_members = knows_members
@@ -219,7 +225,8 @@ class Seeds:
             for seed in self.seeds:
                 if seed in self._final - known:
                     _log.error("join permanently rejected: %s", self._refused[seed].reason)
-            wait_s = until_due_s(WATCH_INTERVAL_S) if is_settled else min(pause_s, self._until_final_s())
+            retry_s = pause_s * (1 - JITTER_SHARE * self._rng.random())
+            wait_s = until_due_s(WATCH_INTERVAL_S) if is_settled else min(retry_s, self._until_final_s())
             pause_s = RETRY_FIRST_S if is_settled else back_off(pause_s, RETRY_LONGEST_S)
             with trio.move_on_after(wait_s):
                 await changed.wait()  # already set if the seeds were replaced during the round
@@ -245,15 +252,22 @@ class Seeds:
         """Try each seed that is not settled; return whether all are."""
         results: dict[str, bool] = {}
         has_ended = trio.Event()
+        seeds = [seed for seed in self.seeds if seed not in self._final]
+        self._rng.shuffle(seeds)
+        # Taken before any join, or a malicious seed could hide the others by listing fake members at their addresses.
+        members = self._live_addresses()
 
-        async def settle(seed: str) -> None:
-            results[seed] = await self._settle(seed)
+        async def settle(seed: str, is_done: trio.Event) -> None:
+            results[seed] = await self._settle(seed, members)
+            is_done.set()
 
         async def settle_all() -> None:
             async with trio.open_nursery() as attempts:
-                for seed in self.seeds:
-                    if seed not in self._final:
-                        attempts.start_soon(settle, seed)
+                for seed in seeds:
+                    is_done = trio.Event()
+                    attempts.start_soon(settle, seed, is_done)
+                    with trio.move_on_after(HEAD_START_S / len(seeds)):
+                        await is_done.wait()
             has_ended.set()
 
         with trio.CancelScope() as self._attempts:
@@ -283,9 +297,9 @@ class Seeds:
             _log.info("found only this node at %s: waiting for others to join", ", ".join(map(mask_seed, self.seeds)))
             self._on_first()
 
-    async def _settle(self, seed: str) -> bool:
+    async def _settle(self, seed: str, members: Container[Address]) -> bool:
         """Resolve a seed and try the addresses that are not members. Returns whether the seed is settled."""
-        if self.is_paused:
+        if self.is_paused or seed not in self.seeds:  # the seeds may have been replaced before its turn
             return True
         try:
             addresses = await self._resolve(seed)
@@ -297,7 +311,6 @@ class Seeds:
             return False
         if seed in self.seeds:
             self._addresses[seed] = addresses
-        members = self._live_addresses()
         unknown = [address for address in addresses if address not in members]
         has_member = len(unknown) < len(addresses)
         if has_member:

@@ -85,3 +85,26 @@ async def test_leave_is_logged_with_its_requester(node: Node, caplog: pytest.Log
     with caplog.at_level("INFO", logger="shoal"):
         await node.leave(stay=True, why="asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9")
     assert "leaving and staying out: asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9" in caplog.messages
+
+
+async def _first_ports(node: Node, seed: str) -> set[int]:
+    """Return the ports that come first in 40 resolutions of a seed."""
+    return {(await node.seeds._resolve(seed))[0].port for _ in range(40)}
+
+
+async def test_addresses_of_a_seed_share_the_joins(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def resolve(_: str) -> list[Address]:
+        return [Address("127.0.0.1", 1), Address("127.0.0.1", 2)]
+
+    monkeypatch.setattr(node.dialer, "resolve", resolve)
+    assert await _first_ports(node, "seeds.test") == {1, 2}
+
+
+async def test_srv_records_keep_their_order(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def lookup_srv(*_: object) -> list[str]:
+        return ["127.0.0.1:1", "127.0.0.1:2"]
+
+    monkeypatch.setattr("shoal.node.transport.srv.lookup_srv", lookup_srv)
+    config = Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0", join=("srv+seeds.test",))
+    async with bring_up(config) as node:  # it does not dial its seeds
+        assert await _first_ports(node, "srv+seeds.test") == {1}

@@ -44,7 +44,7 @@ class World:
 
     def make_seeds(self, join) -> Seeds:
         """Return Seeds that join with a function."""
-        return Seeds(Dialer(self.resolve, join), lambda: self.members, lambda: self.live_count > 1)
+        return Seeds(Dialer(self.resolve, join), lambda: frozenset(self.members), lambda: self.live_count > 1)
 
     async def resolve(self, seed: str) -> list[Address]:
         """Return the addresses of a seed."""
@@ -96,9 +96,57 @@ async def test_silent_seed_is_retried_forever_with_backoff(autojump_clock: MockC
     await _run_for(world, 3_600)
     times = world.times(address)
     pauses = [b - a for a, b in pairwise(times)]
-    assert pauses[:5] == pytest.approx([RETRY_FIRST_S * 2**number for number in range(5)])
-    assert pauses[-1] == pytest.approx(RETRY_LONGEST_S)
+    for number, pause_s in enumerate(pauses):
+        longest_s = min(RETRY_FIRST_S * 2**number, RETRY_LONGEST_S)
+        assert longest_s / 2 <= pause_s <= longest_s
     assert len(times) > 100
+
+
+async def test_nodes_that_start_together_do_not_retry_together(autojump_clock: MockClock) -> None:
+    worlds = [World() for _ in range(10)]
+    async with trio.open_nursery() as nursery:
+        for world in worlds:
+            world.add("a", 1)
+            world.seeds.replace(["a"])
+            nursery.start_soon(_run_for, world, 10)
+    assert len({world.tried[3][0] for world in worlds}) == len(worlds)
+
+
+async def _join_three_seeds(join_s: float) -> World:
+    """Join seeds that all list each other."""
+    world = World()
+    for port in (1, 2, 3):
+        world.add(f"seed{port}", port, JOINED)
+
+    async def join(address: Address) -> Attempt:
+        attempt = await world.join(address)
+        await trio.sleep(join_s)
+        world.members = {found[0] for found in world.addresses.values()}
+        return attempt
+
+    world.seeds = world.make_seeds(join)
+    world.seeds.replace(list(world.addresses))
+    await _run_for(world, 5)
+    return world
+
+
+async def test_seeds_take_turns_to_send_the_member_list(autojump_clock: MockClock) -> None:
+    worlds = [await _join_three_seeds(0.1) for _ in range(60)]
+    assert len({world.tried[0][1] for world in worlds}) == 3
+    for world in worlds:
+        assert [b - a for (a, _), (b, _) in pairwise(world.tried)] == pytest.approx([0.1, 0.1])
+
+
+async def test_first_seed_cannot_keep_a_node_from_its_other_seeds(autojump_clock: MockClock) -> None:
+    """A malicious seed could list fake members at their addresses."""
+    world = await _join_three_seeds(0.1)
+    assert len({address for _, address in world.tried}) == 3
+
+
+async def test_slow_seeds_delay_the_last_one_by_less_than_a_second(autojump_clock: MockClock) -> None:
+    world = await _join_three_seeds(1_000)
+    first, _, last = (at for at, _ in world.tried)
+    assert last - first < 1.0
 
 
 async def test_joined_seed_is_resolved_again_but_not_dialed(autojump_clock: MockClock, world: World) -> None:
@@ -181,7 +229,10 @@ async def test_kind_of_rejection_decides_when_startup_fails(
         with pytest.raises(JoinRefused, match="for a reason") if end_s is not None else nullcontext():
             await world.seeds.run(is_interactive=is_interactive)
     assert hour.cancelled_caught == (end_s is None)
-    assert end_s is None or trio.current_time() - begun == pytest.approx(end_s, abs=0.01)
+    if end_s is not None:
+        counts_retries = refusal in IN_CLEAR  # whose pauses have jitter
+        earliest_s = end_s / 2 if counts_retries else end_s
+        assert earliest_s - 0.01 <= trio.current_time() - begun <= end_s + 0.01
     assert end_s is not None or len(world.times(address)) > 100
 
 
