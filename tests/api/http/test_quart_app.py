@@ -90,7 +90,7 @@ async def test_view_reads_json_and_is_validated_and_counted(app):
     ("view", "status"),
     [(lambda: abort(410), 410), (lambda: redirect("/"), 302), (lambda: {}["x"], 409), (lambda: 1 / 0, 500)],
 )
-async def test_view_aborts_redirects_or_raises(app, view, status):
+async def test_view_aborts_redirects_or_raises(app, view, status, contained_errors):
     app.add_url_rule("/view", "view", view)
     app.register_error_handler(KeyError, lambda _: ("handled", 409))
     assert (await fetch_app(app, "GET", "/view")).status == status
