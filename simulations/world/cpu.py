@@ -79,6 +79,11 @@ class Cpu:
         """Charge a process for accepting a connection."""
         self.charge(node, ACCEPT_S)
 
+    def is_busy(self, node: Node) -> bool:
+        """Return whether a process has work left."""
+        process = self._runnable.get(node)
+        return process is not None and process.life == node.life
+
     def charge(self, node: Node, cost_s: float) -> None:
         """Keep a process busy until it has had this much CPU time."""
         if self._only is not None and node is not self._only:

@@ -60,6 +60,9 @@ class CpuModel(Protocol):
     def charge_accept(self, node: Node) -> None:
         """Charge a process for accepting a connection."""
 
+    def is_busy(self, node: Node) -> bool:
+        """Return whether a process has work left. Its timers then wait for their turn."""
+
 
 class World:
     """Times are virtual seconds."""
@@ -404,7 +407,7 @@ class World:
             return
         node.armed_at = None
         virtual = self.schedule.now
-        if virtual < node.paused_until:
+        if virtual < node.paused_until or (self.cpu is not None and self.cpu.is_busy(node)):
             return
         due, clock = node.engine.next_deadline(), node.clock
         if due is None:
