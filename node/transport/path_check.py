@@ -97,24 +97,23 @@ class PathCheck:
     async def _test(self, id: MemberId, timeout_s: float, results: dict[MemberId, Reach]) -> None:
         driver = self._driver
         context = self._context
-        acked = trio.Event()
         address = context.address(id)
         rtt_s = context.times.rtt_s(id) or 0.0
         if address is None or driver.engine.pinger.is_busy or ROUND_TRIPS_MIN * rtt_s >= timeout_s:
             return
 
-        def on_ping(_: float, answered: bool) -> None:
-            if answered:
-                acked.set()
-
-        driver.engine.check_stall(driver.now)
-        driver.engine.pinger.ask(driver.now, id, timeout_s, on_ping, times=ATTEMPTS, padding=0)
-        driver.perform(context.drain())
+        is_acked = False
         is_accepted = False
+
+        async def ping() -> None:
+            nonlocal is_acked
+            is_acked = await driver.ping(id, timeout_s, times=ATTEMPTS)
+
         with trio.move_on_after(timeout_s):
-            is_accepted = await _can_connect(address, timeout_s)
-            await acked.wait()
-        if acked.is_set():
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(ping)
+                is_accepted = await _can_connect(address, timeout_s)
+        if is_acked:
             results[id] = Reach.OK if is_accepted else Reach.UDP_ONLY
         elif not is_accepted:
             results[id] = Reach.UNREACHABLE

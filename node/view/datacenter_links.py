@@ -194,7 +194,8 @@ class DatacenterLinks:
         async with trio.open_nursery() as nursery:
             for index, id in enumerate(self._choose_targets(link)):
                 is_retry = index > 0
-                nursery.start_soon(attempt, partial(self._ping, introduce=is_retry or link.rtt_s is None), id)
+                ping = partial(self._driver.ping, introduce=is_retry or link.rtt_s is None)
+                nursery.start_soon(attempt, ping, id)
                 if is_retry:
                     nursery.start_soon(attempt, self._connect, id)
                 await trio.sleep(step_s)
@@ -206,22 +207,6 @@ class DatacenterLinks:
         if link.responder in link.live and link.responder not in ids:
             ids.insert(1, link.responder)
         return list(islice(cycle(ids), ATTEMPTS))
-
-    async def _ping(self, id: MemberId, timeout_s: float, *, introduce: bool) -> bool:
-        driver = self._driver
-        ended = trio.Event()
-        is_answered = False
-
-        def done(_: float, answered: bool) -> None:
-            nonlocal is_answered
-            is_answered = answered
-            ended.set()
-
-        driver.engine.check_stall(driver.now)
-        driver.engine.pinger.ask(driver.now, id, timeout_s, done, introduce=introduce, padding=0)
-        driver.perform(self._context.drain())
-        await ended.wait()
-        return is_answered
 
     async def _connect(self, id: MemberId, timeout_s: float) -> bool:
         """Return whether a member's host responds over TCP, as it does if UDP is blocked or its agent is paused."""

@@ -262,3 +262,24 @@ async def test_full_packet_is_sent_in_the_same_step_as_an_introduction(is_full_f
     a.driver.perform(sends if is_full_first else sends[::-1])
     assert a.deliver(b) == 2
     assert not any(b.driver.drops.values())
+
+
+@pytest.mark.parametrize("is_reachable", [True, False])
+async def test_ping_returns_whether_an_ack_arrived(
+    autojump_clock: MockClock, nursery: trio.Nursery, is_reachable: bool
+) -> None:
+    a = NodeHarness("a", 1)
+    b = NodeHarness("b", 2, a.keyring)
+    a.meet(b)
+
+    async def respond() -> None:
+        await trio.sleep(0.1)
+        a.deliver(b)
+        b.deliver(a)
+
+    nursery.start_soon(a.driver.run_timer)
+    if is_reachable:
+        nursery.start_soon(respond)
+    began_at = trio.current_time()
+    assert await a.driver.ping(b.identity.id, 0.3, introduce=True) is is_reachable
+    assert trio.current_time() - began_at == pytest.approx(0.1 if is_reachable else 0.3)
