@@ -122,6 +122,18 @@ def parse_bound_ports(text: str) -> set[int]:
     return {int(line.split()[1].rpartition(":")[2], 16) for line in text.splitlines()[1:] if line.strip()}
 
 
+def read_udp_queue_size(pid: int, port: int) -> int:
+    """Return the bytes that wait unread at an IPv4 UDP port in a process's network. Raises as `read_carried`."""
+    return parse_udp_queue_size((PROC / str(pid) / "net" / "udp").read_text(), port)
+
+
+def parse_udp_queue_size(text: str, port: int) -> int:
+    """Read a port's receive queue from /proc/PID/net/udp. It includes the kernel's overhead for each datagram."""
+    sockets = (line.split() for line in text.splitlines()[1:])
+    queues = (columns[4] for columns in sockets if columns[1].endswith(f":{port:04X}"))
+    return sum(int(queue.partition(":")[2], 16) for queue in queues)
+
+
 def read_udp_drops(port: int) -> int:
     """Return how many datagrams the kernel dropped at a local IPv4 UDP port because its buffer was full.
 

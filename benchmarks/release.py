@@ -16,6 +16,12 @@ RELEASES_PAGE = ROOT / "docs/older-releases.md"
 RELEASE_ROW = re.compile(r"^\| (\d[^|]*) \| `([0-9a-f]+)` \|", re.MULTILINE)
 
 
+def list_versions() -> list[str]:
+    """Return the releases in the manual's table, newest first, without the builds of 0.1.0."""
+    rows = RELEASE_ROW.findall(RELEASES_PAGE.read_text("utf-8"))
+    return [name for name, _ in rows if ", build " not in name]
+
+
 def commit_of(version: str) -> str:
     """Look up a release in the manual's table. Its "0.1.0, build 2" is "0.1.0-build2" here."""
     rows = RELEASE_ROW.findall(RELEASES_PAGE.read_text("utf-8"))

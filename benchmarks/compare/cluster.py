@@ -13,7 +13,7 @@ from shoal.benchmarks.compare.log_reader import ClusterBroke, LogReader
 from shoal.benchmarks.compare.network import ClusterNetwork, open_network
 from shoal.benchmarks.compare.products.node_process import NodeProcess
 from shoal.benchmarks.compare.products.product import NodeSpec, Product
-from shoal.benchmarks.process_cost import Carried, read_bound_ports, read_carried
+from shoal.benchmarks.process_cost import Carried, read_bound_ports, read_carried, read_udp_queue_size
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 
@@ -72,7 +72,7 @@ class ProductCluster:
         self.start_nodes([first])
         return self.start_nodes(others) if others else self.listening_at[first]
 
-    def start_nodes(self, names: Iterable[str], poll_s: float = LISTEN_POLL_S) -> float:
+    def start_nodes(self, names: Iterable[str], poll_s: float = LISTEN_POLL_S, limit_s: float = LISTEN_MAX_S) -> float:
         """Start or restart nodes concurrently, and return the time when the last one listens. Raises as `start`."""
         names = list(names)
         for name in names:
@@ -84,11 +84,11 @@ class ProductCluster:
                 self.nodes[name] = NodeProcess(name, command, environ)
         for name in names:
             self.log_reader.add(self.nodes[name])
-        deadline = time.monotonic() + LISTEN_MAX_S
+        deadline = time.monotonic() + limit_s
         while not self._all_listen(names):
             if time.monotonic() > deadline:
                 silent = ", ".join(name for name in names if name not in self.listening_at)
-                raise ClusterBroke(f"{silent} did not listen on UDP within {LISTEN_MAX_S:g} s")
+                raise ClusterBroke(f"{silent} did not listen on UDP within {limit_s:g} s")
             self.log_reader.read_for(poll_s)
         return max(self.listening_at[name] for name in names)
 
@@ -124,6 +124,10 @@ class ProductCluster:
     def read_carried(self) -> Carried:
         """Return the network's traffic counters. They include unrelated traffic unless the network is private."""
         return read_carried(self._any_pid())
+
+    def read_queue_size(self, name: str) -> int:
+        """Return the bytes that wait unread in a node's UDP socket."""
+        return read_udp_queue_size(self.nodes[name].pid, self._specs[name].port)
 
     def kill(self, name: str) -> float:
         """Send SIGKILL, and return the time just before sending it."""

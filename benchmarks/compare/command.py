@@ -9,30 +9,43 @@ import click
 
 from shoal.benchmarks.arguments import NodeCounts, Seconds, json_option, tiny_option
 from shoal.benchmarks.compare.comparison import Comparison
+from shoal.benchmarks.compare.cpu_limit import why_no_cpu_limit
 from shoal.benchmarks.compare.faults import FAULT_PRODUCTS
 from shoal.benchmarks.compare.lifecycle import STAGES, ComparisonScale
 from shoal.benchmarks.compare.messaging.stage import CLIENTS
 from shoal.benchmarks.compare.network import why_no_switch
 from shoal.benchmarks.compare.page import compose_page
-from shoal.benchmarks.compare.plan import ComparisonOptions, make_plan
+from shoal.benchmarks.compare.plan import MILLICORES, ComparisonOptions, make_plan
 from shoal.benchmarks.compare.products.bare import Bare
 from shoal.benchmarks.compare.products.kinship import Kinship
 from shoal.benchmarks.compare.products.product import Product
 from shoal.benchmarks.compare.products.released import ReleasedShoal
 from shoal.benchmarks.compare.products.serf import Serf
 from shoal.benchmarks.compare.products.shoal import Shoal
-from shoal.benchmarks.compare.row import EVENTS, FAULT_NODES, FAULTS, NO_GRACE, RELEASE, WATCH
+from shoal.benchmarks.compare.row import (
+    EVENTS,
+    FAULT_NODES,
+    FAULTS,
+    NO_GRACE,
+    OVERLOAD,
+    OVERLOAD_RELEASE,
+    STARVED,
+    STARVED_SEED,
+    WATCH,
+)
 from shoal.benchmarks.compare.table import format_table
+from shoal.benchmarks.release import list_versions
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.report.document import write_document
 
-PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinship(), Bare(), ReleasedShoal())}
+RELEASES = [ReleasedShoal(version) for version in list_versions()]
+PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinship(), Bare(), *RELEASES)}
 USUAL_PEERS = "serf,kinship"
 NODES_MIN, NODES_MAX = 3, 160
 NODES, TINY_NODES = (5, 20, 50), (3,)
 EVENTS_NODES = (10,)
-ALL_STAGES = (*STAGES, NO_GRACE, WATCH, EVENTS, *FAULTS)
+ALL_STAGES = (*STAGES, NO_GRACE, WATCH, EVENTS, *FAULTS, *OVERLOAD)
 REPETITIONS = 3
 COUNT = click.IntRange(1, 1_000)
 INTERRUPTED = 130
@@ -53,9 +66,9 @@ def read_peers(text: str) -> list[Product]:
 
 
 @click.command("compare")
-@click.option("--peers", type=read_peers, default=USUAL_PEERS, metavar="NAMES",
+@click.option("--peers", type=read_peers, metavar="NAMES",
               help="Comma-separated products to compare with: serf, kinship, bare (a minimal Python ping loop), "
-                   f"or {RELEASE} (that release of Shoal). Use '' for none (default: serf,kinship).")  # fmt: skip
+                   "or a release of Shoal, such as 0.6.0. Use '' for none (default: serf,kinship).")  # fmt: skip
 @click.option("--nodes", type=NodeCounts(NODES_MIN, NODES_MAX), metavar="COUNTS",
               help="Cluster sizes (default: 5,20,50).")  # fmt: skip
 @click.option("--repetitions", type=COUNT, metavar="R", help="Clusters per product and size (default: 3).")
@@ -65,12 +78,14 @@ def read_peers(text: str) -> list[Product]:
 @click.option("--hog-s", type=Seconds(), metavar="S", help="Run for S seconds with one busy loop per core.")
 @click.option("--idle-s", type=Seconds(), metavar="S", help="Seconds to measure idle cost for (default: 30).")
 @click.option("--rest-s", type=Seconds(), metavar="S", help="Seconds to wait before measuring it (default: 60).")
+@click.option("--millicores", type=COUNT, default=MILLICORES, metavar="M",
+              help=f"The CPU limit of a starved agent (default: {MILLICORES}).")  # fmt: skip
 @click.option("--seed", type=int, default=1, help="Selects the nodes that crash and leave (default: 1).")
 @click.option("--html", "page", type=click.Path(path_type=Path), metavar="FILE", help="Write an HTML report.")
 @tiny_option
 @json_option
 def command(
-    peers: list[Product],
+    peers: list[Product] | None,
     nodes: tuple[int, ...] | None,
     repetitions: int | None,
     only: tuple[str, ...],
@@ -78,6 +93,7 @@ def command(
     hog_s: float | None,
     idle_s: float | None,
     rest_s: float | None,
+    millicores: int,
     seed: int,
     page: Path | None,
     is_tiny: bool,
@@ -97,27 +113,41 @@ def command(
     Two more stages run only when named, and only for Shoal: no-grace times a crash with --restart-grace 0, and watch
     compares the idle cost with and without watch connections, for 120 seconds by default.
 
+    The overload stages (Shoal and its releases) run only when named, by default once and beside 0.6.0. starved limits
+    the CPU of one agent among 100, and pauses it for 5 s. starved-seed starts 30 agents through a limited seed. Both
+    need permission to create a cgroup. growth starts 160 agents in tens. Several stages default to the smallest size.
+
     --starts and --hog-s replace the usual stages unless --only is also given. Counting packets and bytes needs root,
     because each cluster gets its own network namespace. A missed target does not change the exit code.
     """
     scale = (ComparisonScale.tiny() if is_tiny else ComparisonScale()).with_idle(rest_s, idle_s)
+    is_overload_only = bool(only) and {*only} <= {*OVERLOAD} and not (starts or hog_s)
+    if peers is None:
+        peers = read_peers(OVERLOAD_RELEASE if is_overload_only else USUAL_PEERS)
     is_events_only = {*only} == {EVENTS} and not (starts or hog_s)
     if is_events_only:
         peers = [product for product in peers if product.name in CLIENTS]
-    usual_nodes = EVENTS_NODES if is_events_only else NODES
+    usual_nodes: tuple[int, ...] = EVENTS_NODES if is_events_only else NODES
+    if is_overload_only:
+        peers = [product for product in peers if isinstance(product, Shoal)]
+        usual_nodes = (min(OVERLOAD[stage] for stage in only),)
     faults = [stage for stage in FAULTS if stage in only]
     if faults and {*only} == {*faults} and not (starts or hog_s):
         peers, usual_nodes = [product for product in peers if product.name in FAULT_PRODUCTS], FAULT_NODES
     stages = only or (() if starts or hog_s else STAGES)
     if no_switch := faults and why_no_switch():
         stages = tuple(stage for stage in stages if stage not in faults)
+    starved = [stage for stage in (STARVED, STARVED_SEED) if stage in only]
+    if no_cpu_limit := starved and why_no_cpu_limit():
+        stages = tuple(stage for stage in stages if stage not in starved)
     selection = ComparisonOptions(
         node_counts=nodes or (TINY_NODES if is_tiny else usual_nodes),
         stages=stages,
-        repetitions=repetitions or (1 if is_tiny or is_events_only else REPETITIONS),
+        repetitions=repetitions or (1 if is_tiny or is_events_only or is_overload_only else REPETITIONS),
         starts=starts or 0,
         hog_s=hog_s or 0.0,
         seed=seed,
+        millicores=millicores,
     )
     absent = {product.name: reason for product in peers if (reason := product.why_not())}
     products = [Shoal(), *(product for product in peers if product.name not in absent)]
@@ -126,6 +156,8 @@ def command(
     )
     if no_switch:
         comparison.notes.append(f"Skipping {', '.join(faults)}: {no_switch}.")
+    if no_cpu_limit:
+        comparison.notes.append(f"Skipping {', '.join(starved)}: {no_cpu_limit}.")
     out = sys.stderr if as_json else sys.stdout
     for line in comparison.introduction():
         print(line, file=out, flush=True)

@@ -47,6 +47,8 @@ class EventHistory:
     def __init__(self) -> None:
         self._logged: list[LoggedObservation] = []
         self._alive: dict[str, set[str]] = {}
+        self._doubters: dict[str, set[str]] = {}
+        """The observers whose latest observation of each node is an alarm."""
         self._up: set[str] = set()
         self._incarnations: dict[str, set[int]] = {}
         self._ended: dict[str, set[int]] = {}
@@ -68,6 +70,11 @@ class EventHistory:
                 alive.discard(logged.subject)
             case ObservedStatus.SUSPECT:
                 pass  # still a member; not every product logs the end of a suspicion
+        doubters = self._doubters.setdefault(logged.subject, set())
+        if logged.status in ALARMS:
+            doubters.add(observer)
+        else:
+            doubters.discard(observer)
         if observation.incarnation is not None:
             self._incarnations.setdefault(logged.subject, set()).add(observation.incarnation)
         has_ended = observation.incarnation in self._ended.get(logged.subject, ())
@@ -92,6 +99,10 @@ class EventHistory:
     def lists(self, observer: str, names: Collection[str]) -> bool:
         """Return whether a node has logged all others as alive, and none of them as failed or left since."""
         return {*names} - self._alive.get(observer, set()) <= {observer}
+
+    def is_doubted(self, name: str) -> bool:
+        """Return whether some node considers a member suspect or failed. The product must log refutations."""
+        return bool(self._doubters.get(name))
 
     def lists_any(self, observer: str, names: Collection[str]) -> bool:
         """Return whether a node still considers any of these members alive or suspect."""

@@ -17,10 +17,10 @@ from shoal.benchmarks.compare.lifecycle import ComparisonScale, LifecycleResult,
 from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.network import SwitchedNetwork
 from shoal.benchmarks.compare.products.product import Product
-from shoal.benchmarks.compare.row import RELEASE
 from shoal.benchmarks.process_cost import read_cpu_s, read_sent
+from shoal.benchmarks.release import list_versions
 
-FAULT_PRODUCTS = ("shoal", "serf", RELEASE)
+FAULT_PRODUCTS = ("shoal", "serf", *list_versions())
 FORMATION, STANDBY = "formation", "standby"
 """The rounds that inject no fault."""
 BATCH = 10

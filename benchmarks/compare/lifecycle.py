@@ -65,6 +65,12 @@ class ComparisonScale:
     aftermath_s: float = 8.0
     """The minimum wait for verdicts after a transient fault: Serf's shortest suspicion timeout at 100 nodes."""
     freeze_s: float = 30.0
+    starved_pause_s: float = 5.0
+    catch_up_max_s: float = 50.0
+    form_max_s: float = 110.0
+    """The timeout for forming a cluster that has a starved member or seed."""
+    growth_max_s: float = 300.0
+    """Release 0.6.0 takes 280 s to form a cluster of 160 on two cores."""
 
     @classmethod
     def tiny(cls) -> Self:
@@ -84,6 +90,7 @@ class ComparisonScale:
             quiet_s=1.0,
             aftermath_s=1.0,
             freeze_s=2.0,
+            starved_pause_s=2.5,
         )
 
     def with_idle(self, rest_s: float | None, idle_s: float | None) -> "ComparisonScale":

@@ -15,10 +15,14 @@ from shoal.benchmarks.compare.lifecycle import (
     run_start,
 )
 from shoal.benchmarks.compare.messaging.stage import CLIENTS, run_events
+from shoal.benchmarks.compare.overload import run_overload
 from shoal.benchmarks.compare.products.product import Product
-from shoal.benchmarks.compare.row import EVENTS, FAULTS, HOG, NO_GRACE, STARTS, WATCH
+from shoal.benchmarks.compare.products.shoal import Shoal
+from shoal.benchmarks.compare.row import EVENTS, FAULTS, HOG, NO_GRACE, OVERLOAD, STARTS, WATCH
 from shoal.benchmarks.compare.summary import OURS
 from shoal.benchmarks.compare.watch import run_watch_cost, run_without_grace
+
+MILLICORES = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +39,8 @@ class ComparisonOptions:
     hog_s: float
     """Additional time under CPU load, per product."""
     seed: int
+    millicores: int = MILLICORES
+    """The CPU limit of a starved agent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +48,7 @@ class ProductTurn:
     """One cluster of one product, or some of the fault rounds on it."""
 
     kind: str
-    """`cycle`, `plain`, `events`, `faults`, `no-grace`, `watch`, `starts` or `hog`."""
+    """`cycle`, `plain`, `events`, `faults`, `no-grace`, `watch`, `starts`, `hog` or an overload stage."""
     product: Product
     node_count: int
     number: int
@@ -81,6 +87,9 @@ class ProductTurn:
                 return run_start(self.product, self.node_count, scale, report)
             case "hog":
                 return run_under_load(self.product, self.node_count, self.duration_s, scale, report)
+            case stage if stage in OVERLOAD:
+                assert isinstance(self.product, Shoal)
+                return run_overload(stage, self.product, self.node_count, selection.millicores, scale, report)
             case _:
                 return run_lifecycle(self.product, self.node_count, selection.stages, scale, rng, report)
 
@@ -96,7 +105,7 @@ def make_plan(products: Sequence[Product], selection: ComparisonOptions, scale: 
 
 
 def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:
-    stages = {*selection.stages} - {EVENTS, NO_GRACE, WATCH, *FAULTS}
+    stages = {*selection.stages} - {EVENTS, NO_GRACE, WATCH, *FAULTS, *OVERLOAD}
     for number in range(1, selection.repetitions + 1):
         for node_count in selection.node_counts:
             for product in _in_turn(products, number):
@@ -108,6 +117,9 @@ def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterat
                     yield ProductTurn(EVENTS, product, node_count, number)
                 for kind in (NO_GRACE, WATCH):
                     if kind in selection.stages and product.name == OURS:
+                        yield ProductTurn(kind, product, node_count, number)
+                for kind in OVERLOAD:
+                    if kind in selection.stages and isinstance(product, Shoal):
                         yield ProductTurn(kind, product, node_count, number)
 
 

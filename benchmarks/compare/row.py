@@ -7,7 +7,12 @@ NO_LIMITS: Mapping[str, float] = {}
 FAULT_NODES = (100,)
 """The default cluster size of the fault stages, for which their target ratios are set."""
 RELEASE = "0.5.0"
-"""The release of Shoal that can run as a peer. A partition's target ratios refer to it."""
+"""The release of Shoal that a partition's target ratios refer to."""
+OVERLOAD_RELEASE = "0.6.0"
+"""The release that the target ratios of the overload stages refer to."""
+STARVED, STARVED_SEED, GROWTH = "starved", "starved-seed", "growth"
+OVERLOAD = {STARVED: 100, STARVED_SEED: 30, GROWTH: 160}
+"""The stages in which agents lack CPU time, and their default cluster sizes. They run only when `--only` names them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +91,24 @@ def _false_verdicts(fault: str, title: str, stage: str) -> Row:
         limit=0,
         is_count=True,
         is_to_be_none=True,
+    )
+
+
+def _overload_counts(stage: str, title: str) -> list[Row]:
+    return [
+        Row(f"{stage}_failed", f"{title}: false verdicts, by all nodes", "", stage, is_count=True, is_to_be_none=True),
+        Row(f"{stage}_stuck", f"{title}: runs that timed out", "", stage, is_count=True),
+    ]
+
+
+def _growth(key: str, title: str, unit: str, ratio: float) -> Row:
+    return Row(
+        f"{GROWTH}_{key}",
+        f"start in tens: {title}",
+        unit,
+        GROWTH,
+        at_most={OVERLOAD_RELEASE: ratio},
+        node_counts=(OVERLOAD[GROWTH],),
     )
 
 
@@ -178,6 +201,20 @@ ROWS = (
     _false_verdicts("outage", "3 s network outage", "transient"),
     _false_verdicts("sigstop", "6 s SIGSTOP", "transient"),
     _false_verdicts("freeze", "all frozen 90% of the time", "transient"),
+    *_overload_counts(STARVED, "starved member"),
+    Row("starved_suspect", "starved member: suspect events", "", STARVED),
+    Row("starved_caught_up", "starved member: end of its pause until caught up", "s", STARVED, limit=30),
+    Row("starved_cpu", "starved member: CPU of all nodes, from the limit until caught up", "s", STARVED),
+    Row("starved_form", "starved member: time to form, before the limit", "s", STARVED),
+    *_overload_counts(STARVED_SEED, "starved seed"),
+    Row("starved-seed_suspect", "starved seed: suspect events", "", STARVED_SEED),
+    Row("starved-seed_form", "starved seed: time to form", "s", STARVED_SEED),
+    Row("starved-seed_caught_up", "starved seed: start until caught up", "s", STARVED_SEED),
+    Row("starved-seed_cpu", "starved seed: CPU of all nodes", "s", STARVED_SEED),
+    *_overload_counts(GROWTH, "start in tens"),
+    _growth("suspect", "suspect events", "", 0.25),
+    _growth("form", "time to form", "s", 0.75),
+    _growth("cpu", "CPU of all nodes", "s", 0.75),
 )  # fmt: skip
 FAULTS = ("host", "rack", "partition", "transient")
 """The stages that give each node its own network namespace. They run only when `--only` names them."""

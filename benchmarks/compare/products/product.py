@@ -51,7 +51,7 @@ class NodeSpec:
 class Product(ABC):
     """A product, run with its default LAN profile, with encryption, and with events logged."""
 
-    name: ClassVar[str]
+    name: str
     leave_signal: ClassVar[signal.Signals] = signal.SIGINT
     """The signal that makes a node leave gracefully."""
     may_be_plain: ClassVar[bool] = True

@@ -9,22 +9,24 @@ from shoal.benchmarks.release import SHOAL, is_in_history, unpack
 
 
 class ReleasedShoal(Shoal):
-    """`shoal agent` of the release that the partition's targets refer to."""
+    """`shoal agent` of a release, whose version is the product's name."""
 
-    name = RELEASE
+    def __init__(self, version: str = RELEASE) -> None:
+        super().__init__()
+        self.name = version
 
     def why_not(self) -> str:
         """Return advice if this is a shallow clone or a source archive."""
-        return "" if is_in_history(RELEASE) else f"Release {RELEASE} is not in the git history: use a full clone."
+        return "" if is_in_history(self.name) else f"Release {self.name} is not in the git history: use a full clone."
 
     def version(self) -> str:
         """Return the release's version."""
-        return RELEASE
+        return self.name
 
     def prepare(self, directory: Path, key: bytes) -> None:
         """Write the key file, and unpack the release beside it."""
         super().prepare(directory, key)
-        unpack(RELEASE, directory)
+        unpack(self.name, directory)
 
     def program(self, node: NodeSpec) -> tuple[str, ...]:
-        return ("env", f"PYTHONPATH={node.directory / RELEASE}", *SHOAL)
+        return ("env", f"PYTHONPATH={node.directory / self.name}", *SHOAL)

@@ -2,7 +2,9 @@
 
 import json
 import sys
+from copy import copy
 from pathlib import Path
+from typing import Self
 
 from shoal.benchmarks.compare.events import Observation, ObservedStatus
 from shoal.benchmarks.compare.products.product import NodeSpec, Product
@@ -72,7 +74,16 @@ class Shoal(Product):
         return Observation(status, name, entry.get("incarnation"))
 
     def with_api(self) -> Product:
-        return type(self)(*self._flags, serves_http=True)
+        return self._with_http(serves_http=True)
+
+    def without_api(self) -> Self:
+        """Return the product configured so that no node serves HTTP."""
+        return self._with_http(serves_http=False)
+
+    def _with_http(self, *, serves_http: bool) -> Self:
+        product = copy(self)
+        product._serves_http = serves_http  # a copy of this object
+        return product
 
     def has_http(self, number: int) -> bool:
         return number % 2 == 1 if self._serves_http is None else self._serves_http

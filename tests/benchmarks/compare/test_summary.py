@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.lifecycle import STAGES
-from shoal.benchmarks.compare.row import EVENTS, FAULTS, HOG, NO_GRACE, ROWS, STARTS, WATCH, Row
+from shoal.benchmarks.compare.row import EVENTS, FAULTS, HOG, NO_GRACE, OVERLOAD, ROWS, STARTS, WATCH, Row
 from shoal.benchmarks.compare.summary import ComparisonSummary, Line, compare
 from shoal.benchmarks.compare.table import format_table
 from shoal.benchmarks.figure import figure
@@ -71,7 +71,7 @@ def test_plain_rows_use_shoals_encrypted_traffic_and_need_a_peer() -> None:
 
 
 def test_rows_have_valid_stages_and_unique_titles() -> None:
-    assert {row.stage for row in ROWS} == {*STAGES, *FAULTS, EVENTS, NO_GRACE, WATCH, STARTS, HOG}
+    assert {row.stage for row in ROWS} == {*STAGES, *FAULTS, *OVERLOAD, EVENTS, NO_GRACE, WATCH, STARTS, HOG}
     assert len({row.title for row in ROWS}) == len(ROWS)
 
 
