@@ -13,6 +13,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import Node, ObjectTransport, World
+from shoal.simulations.world.node import Clock
 from tests.simulations.playbook import HOUR_S, all_alive, all_see, changes, failures
 
 SEEDS = range(1, 6)
@@ -74,7 +75,7 @@ def power_cut(world: World, victim: Node) -> None:
 def detection_s(size: int, fault: Fault, prelude: Prelude, seed: int) -> float:
     """Apply a fault one second after all members have heard of the prelude, and time the last verdict."""
     world = World(seed, Settings.lan(), transport=ObjectTransport)
-    nodes = world.settled(size)
+    nodes = world.settled(size, [Clock(offset_s=HOUR_S) for _ in range(size)])  # all records are an hour old
     world.run(2.0)
     victim = prelude(world, nodes)
     assert world.run_until(lambda: all_alive(world.nodes), LIMIT_S, STEP_S) is not None
