@@ -1,0 +1,92 @@
+"""How a node handles silent hosts: final pings, relayed accusations, ring checks and dead relays."""
+
+import pytest
+
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Effect, Send
+from shoal.protocol.swim.engine import Engine
+from shoal.protocol.swim.members.live_set import ring_position
+from shoal.protocol.swim.settings import Settings
+from shoal.protocol.wire.message import Ack
+from shoal.protocol.wire.statement import Statement, decode_statement, encode_accusation
+from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, deliver_message, only, started, status
+from tests.protocol.swim.detector.effects import pings, requests
+from tests.protocol.swim.detector.test_host_silence import HOST_S, dialed, nack
+from tests.protocol.wire.sample import Author, author
+
+FINAL_PROBE_AT = HOST_S - Settings.lan().probe_timeout_s
+
+
+def before_final_probe() -> Engine:
+    """Return an engine that has found the subject's host silent, and is about to start the final probe."""
+    engine, _ = dialed()
+    nack(engine)
+    advance(engine, FINAL_PROBE_AT - 0.01)
+    return engine
+
+
+def test_silent_host_survives_the_loss_of_four_final_pings() -> None:
+    """After a short outage, the refutation has had no time to arrive by gossip."""
+    engine = before_final_probe()
+    sent = pings(advance(engine, HOST_S - 0.01))
+    assert len(sent) == 5
+    deliver_message(engine, HOST_S - 0.01, Ack(sent[-1].number, 0), sender=SUBJECT)
+    advance(engine, HOST_S + 0.1)
+    assert status(engine) is Status.SUSPECT
+
+
+def with_successors(count: int) -> tuple[Engine, list[Author]]:
+    """Return an engine that does not probe, and the other members in ring order from it."""
+    others = [author(100 + number) for number in range(count)]
+    others.sort(key=lambda who: (ring_position(who.id) < ring_position(ME.id), ring_position(who.id)))
+    engine = started(ME, Settings.lan(), *(who.record(FIRST) for who in others))
+    engine.prober.stop()
+    return engine, others
+
+
+def report_silent(engine: Engine, now: float, accuser: Author, subject: Author) -> Statement:
+    body = encode_accusation(accuser.id, subject.id, FIRST, True)
+    accusation = decode_statement(accuser.sign(body) + body)
+    deliver_claim(engine, now, accusation, sender=accuser)
+    return accusation
+
+
+def count_relayed(effects: list[Effect], statement: Statement) -> int:
+    """Count the transmissions of an accusation, except to its subject."""
+    sends = [send for send in only(Send, effects) if send.to != statement.subject]
+    return sum(claim.statement == statement for send in sends for claim in send.packet.claims)
+
+
+def test_accusations_from_the_tenth_silent_host_on_are_relayed_only_six_times() -> None:
+    engine, (accuser, *others) = with_successors(50)
+    accusations = [report_silent(engine, 0.0, accuser, victim) for victim in others[-11:]]
+    effects = advance(engine, 3.0)
+    assert [count_relayed(effects, one) for one in accusations] == [8] * 9 + [6] * 2
+
+
+@pytest.mark.parametrize(("suspect_count", "continues"), [(2, False), (3, True)])
+def test_ring_check_passes_the_first_ack_once_a_quarter_are_suspects(suspect_count: int, continues: bool) -> None:
+    """The member that acked may be too slowed down by dead relays to check its own successors in time."""
+    engine, (first, second, *others) = with_successors(11)
+    for victim in others[-suspect_count:]:
+        report_silent(engine, 0.0, first, victim)
+    (ping,) = pings(advance(engine, 0.01), first)
+    effects = deliver_message(engine, 0.01, Ack(ping.number, 0), sender=first)
+    assert bool(pings(effects, second)) is continues
+
+
+def test_relay_that_others_find_silent_stops_counting_against_local_health() -> None:
+    """A survivor whose relays died with the target would otherwise be slow to find the other victims."""
+    engine, others = with_successors(7)
+    advance(engine, 30.0)  # a relay's silence counts once it has outlasted the longest suspicion
+    engine.prober.wake(30.0)
+    now = 30.0
+    effects: list[Effect] = []
+    while not engine.context.awareness.score:
+        now += 0.1
+        effects += advance(engine, now)
+    relay = next(who for who in others if who.id in requests(effects))
+    accuser = next(who for who in others if who is not relay and engine.membership.get(who.id).status is Status.ALIVE)
+    assert engine.context.awareness.score == 3
+    report_silent(engine, now, accuser, relay)
+    assert engine.context.awareness.score == 2
