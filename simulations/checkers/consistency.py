@@ -180,7 +180,7 @@ def _names(node: Node, members: list[Member]) -> str:
 
 def _ring(node: Node) -> str:
     """Return the first live member that will never be probed. A restarting member's timer puts it back in the ring."""
-    ring, own = node.engine.prober._ring, node.engine.context.own_id
+    ring, own = node.engine.prober._order._ring, node.engine.context.own_id
     for id in node.engine.membership.live_ids():
         if id not in ring and id != own and node.engine.context.timers.deadline(Timer.RESTART, id) is None:
             return f"{_name(node, {id})} is live but missing from the probe ring, so this node will never probe it"

@@ -2,16 +2,123 @@
 
 Every member is probed once per round, so a failure is first detected within 2n - 1 intervals.
 
-Members occupy numbered slots: first those of the shared view, then those that this node added. A round is a random
-permutation of the slots, produced lazily by a Fisher-Yates shuffle that stores only the swaps. Memory use thus grows
-with the probes made in this round, not with the size of the shared view.
+Above 64 members, half of the probes go to long-lived peers, and a newer member would rarely be chosen. A node then
+repeats six turns (`ProbeOrder`):
+
+    successor, long-lived, long-lived, successor, long-lived, shuffled ring
+
+The successor is the next member on the ring of `watch`, so every member is probed by its predecessor once in three
+intervals. The shuffled ring covers for a predecessor that does not probe, within 12 * (2n - 1) intervals. It also gets
+every turn that has no target.
+
+In the shuffled ring, members occupy numbered slots: first those of the shared view, then those that this node added. A
+round is a random permutation of the slots, produced lazily by a Fisher-Yates shuffle that stores only the swaps. Memory
+use thus grows with the probes made in this round, not with the size of the shared view.
 """
 
 from collections.abc import Callable
+from enum import Enum, auto
+from itertools import islice
 from random import Random
 
+from shoal.protocol.status import Status
+from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX
 from shoal.protocol.swim.members.shared_view import EMPTY_VIEW, SharedView
 from shoal.protocol.ulid import MemberId
+
+TARGETS_MAX = 8
+"""Members considered per probe."""
+SUCCESSOR_COUNT = 4
+"""Successors that a node looks after. A suspect thus has three predecessors to confirm the accusation of the fourth."""
+
+
+class Turn(Enum):
+    """Where a probe's target comes from."""
+
+    SUCCESSOR = auto()
+    LONG_LIVED = auto()
+    RING = auto()
+
+
+TURNS = (Turn.SUCCESSOR, Turn.LONG_LIVED, Turn.LONG_LIVED, Turn.SUCCESSOR, Turn.LONG_LIVED, Turn.RING)
+
+
+class ProbeOrder:
+    """Chooses the target of each probe."""
+
+    def __init__(self, context: Context, is_skipped: Callable[[float, MemberId], bool]) -> None:
+        """`is_skipped` says whether a member needs no probe at a given time."""
+        self._context = context
+        self._is_skipped = is_skipped
+        self._ring = ProbeRing(context.rng, context.shared_view, context.own_id)
+        self._turn_index = 0
+        self._has_just_confirmed = False
+        self._cached_successors: list[MemberId] = []
+
+    @property
+    def is_successor_next(self) -> bool:
+        """Whether the next probe is the successor's turn."""
+        return self.is_large and TURNS[self._turn_index] is Turn.SUCCESSOR
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the cluster is large enough for the probes to take turns."""
+        return self._context.membership.live_count > LONG_LIVED_MAX
+
+    def add(self, id: MemberId) -> None:
+        """Include a member that has joined or returned."""
+        if id not in self._ring:
+            self._ring.add(id)
+        self._cached_successors = []
+
+    def next(self, now: float) -> MemberId | None:
+        """Return the next target, or None if there is no member to probe."""
+        turn = None
+        if self.is_large:
+            turn = TURNS[self._turn_index]
+            self._turn_index = (self._turn_index + 1) % len(TURNS)
+        for _ in range(TARGETS_MAX):
+            target = self._preferred(now, turn) or self._ring.next(self._context.membership.is_available)
+            if target is None or not self._is_skipped(now, target):
+                break
+        return target
+
+    def _preferred(self, now: float, turn: Turn | None) -> MemberId | None:
+        """Return the member that a turn is reserved for, or None to leave the choice to the shuffled ring."""
+        match turn:
+            case Turn.SUCCESSOR:  # this node takes over from a suspect or a slow member, which may not be probing
+                healthy = (id for id in self._successors() if not (self._is_suspect(id) or self._is_skipped(now, id)))
+                return next(healthy, None)
+            case Turn.LONG_LIVED:
+                return self._context.long_lived_peers.next_probe_target()
+            case Turn.RING:
+                return self._suspect_to_confirm(now)
+            case None:
+                return None
+
+    def _successors(self) -> list[MemberId]:
+        """Return the closest available successors. They are cached, because finding them sorts the member list."""
+        context = self._context
+        is_available = context.membership.is_available
+        if not self._cached_successors or not all(map(is_available, self._cached_successors)):
+            others = (id for id in context.membership.live_after(context.own_id) if id != context.own_id)
+            self._cached_successors = list(islice(filter(is_available, others), SUCCESSOR_COUNT))
+        return self._cached_successors
+
+    def _is_suspect(self, id: MemberId) -> bool:
+        member = self._context.membership.get(id)
+        return member is not None and member.status is Status.SUSPECT
+
+    def _suspect_to_confirm(self, now: float) -> MemberId | None:
+        """Return a suspect among the successors. Random probes reach a newer member too rarely to confirm in time.
+
+        Suspects never get two of these turns in a row, or fake ones could keep the shuffled ring from advancing.
+        """
+        suspects = (id for id in self._successors() if self._is_suspect(id) and not self._is_skipped(now, id))
+        suspect = None if self._has_just_confirmed else next(suspects, None)
+        self._has_just_confirmed = suspect is not None
+        return suspect
 
 
 class ProbeRing:

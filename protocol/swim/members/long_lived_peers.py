@@ -8,8 +8,7 @@ applies to clusters of up to 64 members.
 Fake identities that stay long enough are sampled too, but they never displace an existing entry. The eight oldest
 entries get half of the long-lived peers' share, so a few real members stay visible even if all other slots are fake.
 
-Other members are still probed through the ring, at half the rate: first detection takes at most 4n - 2 intervals
-instead of 2n - 1.
+`detector/probe_ring.py` says how the other half of the probes covers the remaining members.
 """
 
 from collections.abc import Callable
@@ -29,8 +28,8 @@ LONG_LIVED_MIN_S = 600.0
 """How long a member must have been on the list."""
 OLDEST_COUNT = 8
 """Number of preferred entries. They are sampled at random like the rest, so load stays even without an attack."""
-PROBE_PHASES = (0, OLDEST_COUNT, 0, LONG_LIVED_MAX)
-"""For each probe in a cycle of four, how many of the oldest entries it chooses from. 0 means the probe ring."""
+PROBE_PHASES = (OLDEST_COUNT, LONG_LIVED_MAX)
+"""How many of the oldest entries each probe chooses from, in turn."""
 
 
 class LongLivedPeers:
@@ -101,7 +100,7 @@ class LongLivedPeers:
         return self._rng.choice(live[:OLDEST_COUNT] if self._rng.random() < 0.5 else live)
 
     def next_probe_target(self) -> MemberId | None:
-        """Return a peer for every second probe, and None when the probe ring should choose."""
+        """Return the next live entry to probe, or None if the sample is inactive or has no live entry."""
         if not self.is_active:
             return None
         self._phase = (self._phase + 1) % len(PROBE_PHASES)

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from shoal.protocol.swim.detector.probe_ring import ProbeOrder
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MAX, LONG_LIVED_MIN_S, LongLivedPeers
 from shoal.protocol.ulid import MemberId
@@ -44,12 +45,27 @@ def test_restart_during_a_sybil_attack_finds_long_lived_peers_immediately() -> N
     assert len(engine.context.long_lived_peers) == 2
 
 
-def test_every_second_probe_targets_a_long_lived_peer() -> None:
-    """Each second probe is for a long-lived peer, in round robin; the others are for all members."""
-    known = crowded().context.long_lived_peers
-    assert len(known) == 2
-    turns = [known.next_probe_target() for _ in range(40)]
-    assert Counter(turns) == {None: 20, PEER.id: 10, SUBJECT.id: 10}
+def test_half_of_the_probes_target_long_lived_peers() -> None:
+    """They get their probes in round robin. The successor gets a third, and the rest are for all members."""
+    order = ProbeOrder(crowded().context, is_skipped=lambda _: False)
+    for who in CROWD:
+        order.add(who.id)
+    counts = Counter(order.next() for _ in range(120))
+    assert counts[SUBJECT.id] == 30
+    assert counts[PEER.id] == 30 + 40  # it is also the successor
+    assert len(counts) == 2 + 20
+
+
+def test_suspect_successor_gets_half_of_the_ring_and_none_of_the_long_lived_share() -> None:
+    engine = crowded()
+    deliver_claim(engine, LATE, PEER.accuse(CROWD[0].id, FIRST))
+    order = ProbeOrder(engine.context, is_skipped=lambda _: False)
+    for who in CROWD[1:]:
+        order.add(who.id)
+    counts = Counter(order.next() for _ in range(120))
+    assert counts[SUBJECT.id] == 30
+    assert counts[CROWD[0].id] == 10
+    assert len(counts) == 3 + 10
 
 
 @pytest.mark.slow
