@@ -86,8 +86,5 @@ class FinalProbes:
 
 
 def _count_pings(suspicion: Suspicion) -> int:
-    if suspicion.finding is not Finding.SILENT:
-        return FINAL_PINGS
-    if suspicion.was_probed:  # more would cause the next stall
-        return 1
-    return SILENT_FINAL_PINGS if is_host_silent(suspicion.paths) else FINAL_PINGS
+    has_dialed_in_vain = suspicion.finding is Finding.SILENT and is_host_silent(suspicion.paths)
+    return SILENT_FINAL_PINGS if has_dialed_in_vain else FINAL_PINGS

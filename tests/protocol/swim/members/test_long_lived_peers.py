@@ -47,10 +47,10 @@ def test_restart_during_a_sybil_attack_finds_long_lived_peers_immediately() -> N
 
 def test_half_of_the_probes_target_long_lived_peers() -> None:
     """They get their probes in round robin. The successor gets a third, and the rest are for all members."""
-    order = ProbeOrder(crowded().context, is_skipped=lambda _: False)
+    order = ProbeOrder(crowded().context, is_skipped=lambda *_: False)
     for who in CROWD:
         order.add(who.id)
-    counts = Counter(order.next() for _ in range(120))
+    counts = Counter(order.next(0.0) for _ in range(120))
     assert counts[SUBJECT.id] == 30
     assert counts[PEER.id] == 30 + 40  # it is also the successor
     assert len(counts) == 2 + 20
@@ -59,10 +59,10 @@ def test_half_of_the_probes_target_long_lived_peers() -> None:
 def test_suspect_successor_gets_half_of_the_ring_and_none_of_the_long_lived_share() -> None:
     engine = crowded()
     deliver_claim(engine, LATE, PEER.accuse(CROWD[0].id, FIRST))
-    order = ProbeOrder(engine.context, is_skipped=lambda _: False)
+    order = ProbeOrder(engine.context, is_skipped=lambda *_: False)
     for who in CROWD[1:]:
         order.add(who.id)
-    counts = Counter(order.next() for _ in range(120))
+    counts = Counter(order.next(0.0) for _ in range(120))
     assert counts[SUBJECT.id] == 30
     assert counts[CROWD[0].id] == 10
     assert len(counts) == 3 + 10
