@@ -17,6 +17,7 @@ from shoal.node.clock import unix_ms
 from shoal.node.process.lifetime import NodeEnded
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.transport.peer_names import PeerNames
+from shoal.node.transport.pending_ping import PendingPing
 from shoal.node.transport.udp import DatagramSocket
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
@@ -152,26 +153,14 @@ class Driver:
         while self.engine.fact_pacer.is_overdrawn(self.now):  # noqa: ASYNC110  # only time refills it
             await trio.sleep(self.engine.context.settings.gossip_interval_s)
 
-    async def ping(self, id: MemberId, timeout_s: float, *, introduce: bool = False, times: int = 1) -> bool:
-        """Test the path to a member with a ping that carries no gossip, and return whether it was acked in time.
-
-        `times` transmissions are spread over the timeout. This takes no callback, because an error in one would pass
-        through the driver and end the node.
-        """
-        ended = trio.Event()
-        is_acked = False
-
-        def done(_: float, answered: bool) -> None:
-            nonlocal is_acked
-            is_acked = answered
-            ended.set()
-
+    def ping(self, id: MemberId, timeout_s: float, *, introduce: bool = False, times: int = 1) -> PendingPing:
+        """Test the path to a member with a ping that carries no gossip, sent `times` times within the timeout."""
+        ping = PendingPing()
         now = self.clock()
         self.engine.check_stall(now)
-        self.engine.pinger.ask(now, id, timeout_s, done, introduce=introduce, times=times, padding=0)
+        self.engine.pinger.ask(now, id, timeout_s, ping.finish, introduce=introduce, times=times, padding=0)
         self.perform(self.engine.context.drain())
-        await ended.wait()
-        return is_acked
+        return ping
 
     def _send(self, effect: Send) -> None:
         public_key = self.engine.public_key(effect.to)

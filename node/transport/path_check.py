@@ -102,18 +102,12 @@ class PathCheck:
         if address is None or driver.engine.pinger.is_busy or ROUND_TRIPS_MIN * rtt_s >= timeout_s:
             return
 
-        is_acked = False
+        ping = driver.ping(id, timeout_s, times=ATTEMPTS)
         is_accepted = False
-
-        async def ping() -> None:
-            nonlocal is_acked
-            is_acked = await driver.ping(id, timeout_s, times=ATTEMPTS)
-
         with trio.move_on_after(timeout_s):
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(ping)
-                is_accepted = await _can_connect(address, timeout_s)
-        if is_acked:
+            is_accepted = await _can_connect(address, timeout_s)
+            await ping.wait()
+        if ping.is_acked:
             results[id] = Reach.OK if is_accepted else Reach.UDP_ONLY
         elif not is_accepted:
             results[id] = Reach.UNREACHABLE

@@ -194,8 +194,7 @@ class DatacenterLinks:
         async with trio.open_nursery() as nursery:
             for index, id in enumerate(self._choose_targets(link)):
                 is_retry = index > 0
-                ping = partial(self._driver.ping, introduce=is_retry or link.rtt_s is None)
-                nursery.start_soon(attempt, ping, id)
+                nursery.start_soon(attempt, partial(self._ping, introduce=is_retry or link.rtt_s is None), id)
                 if is_retry:
                     nursery.start_soon(attempt, self._connect, id)
                 await trio.sleep(step_s)
@@ -207,6 +206,9 @@ class DatacenterLinks:
         if link.responder in link.live and link.responder not in ids:
             ids.insert(1, link.responder)
         return list(islice(cycle(ids), ATTEMPTS))
+
+    async def _ping(self, id: MemberId, timeout_s: float, *, introduce: bool) -> bool:
+        return await self._driver.ping(id, timeout_s, introduce=introduce).wait()
 
     async def _connect(self, id: MemberId, timeout_s: float) -> bool:
         """Return whether a member's host responds over TCP, as it does if UDP is blocked or its agent is paused."""

@@ -281,5 +281,5 @@ async def test_ping_returns_whether_an_ack_arrived(
     if is_reachable:
         nursery.start_soon(respond)
     began_at = trio.current_time()
-    assert await a.driver.ping(b.identity.id, 0.3, introduce=True) is is_reachable
+    assert await a.driver.ping(b.identity.id, 0.3, introduce=True).wait() is is_reachable
     assert trio.current_time() - began_at == pytest.approx(0.1 if is_reachable else 0.3)
