@@ -8,7 +8,7 @@ import re
 from collections import Counter
 from contextlib import ExitStack, asynccontextmanager
 from functools import partial
-from itertools import count
+from itertools import count, pairwise
 
 import dns.message
 import dns.query
@@ -219,16 +219,18 @@ async def next_consumer(subject, planted):
 
 
 async def settle(subject):
-    """Wait until every task can be interrupted, which it cannot while it is runnable or waits for a thread."""
+    """Wait until every task can be interrupted, and none is waiting for its restart."""
     with trio.fail_after(TIMEOUT_S):
         await wait_all_tasks_blocked()
-        while any(map(is_waiting_for_thread, subject.tasks())):
+        while any(map(is_unsettled, subject.tasks())):
             await trio.sleep(0.01)
             await wait_all_tasks_blocked()
 
 
-def is_waiting_for_thread(task):
-    return any("thread" in frame.f_code.co_name for frame, _ in task.iter_await_frames())
+def is_unsettled(task):
+    functions = [frame.f_code.co_name for frame, _ in task.iter_await_frames()]
+    is_backing_off = ("supervise", "sleep") in pairwise(functions)
+    return is_backing_off or any("thread" in name for name in functions)
 
 
 async def hold_open(stream):
