@@ -29,7 +29,7 @@ class MemberEvent(Enum):
     SEATS_CHANGED = "New members were added, possibly exceeding the license's seat limit."
     SELF_REVOKED = "This node was revoked."
     SELF_INVITED = "This node had left and has now completed the handshake of a join or an invitation."
-    SEED_RELEASED = "This newcomer no longer awaits its seed: it has a member list, or the join has failed."
+    SEED_RELEASED = "The member has sent this newcomer its first member list, or the newcomer's join has failed."
 
 
 Reaction = Callable[[float, MemberId], None]

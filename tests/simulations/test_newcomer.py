@@ -153,3 +153,16 @@ def test_newcomer_merges_the_clusters_of_its_seeds() -> None:
     world.join(newcomer, right[0])
     assert world.run_until(lambda: all_see(world.nodes, newcomer, Status.ALIVE), 0.1, 0.01) is not None
     assert world.run_until(lambda: all_alive(world.nodes), 3.0, 0.01) is not None
+
+
+def test_waiting_facts_go_through_the_member_that_sent_the_list() -> None:
+    """While many nodes join, the usual head of the tree may be a newcomer that knows few of them."""
+    world, members = cluster_with_facts(8)
+    for seed in members[:3]:
+        newcomer = join_until_seed_stalls(world, seed, 0.001)
+        output = Output(world, newcomer)
+        world.run(0.1)
+        sends = [effect for effect in output.effects if isinstance(effect, Send)]
+        receivers = {send.to for send in sends for claim in send.packet.claims if isinstance(claim.statement, Fact)}
+        assert receivers == {seed.id}
+        world.run(5.0)
