@@ -166,3 +166,16 @@ def test_waiting_facts_go_through_the_member_that_sent_the_list() -> None:
         receivers = {send.to for send in sends for claim in send.packet.claims if isinstance(claim.statement, Fact)}
         assert receivers == {seed.id}
         world.run(5.0)
+
+
+@pytest.mark.parametrize("is_newcomer", [True, False])
+def test_only_a_newcomer_syncs_without_waiting_for_gossip(is_newcomer: bool) -> None:
+    world, (seed,) = cluster_with_facts(1)
+    node = world.add()
+    world.join(node, seed)
+    world.run(2.0 if is_newcomer else 12.0)
+    engine = node.engine
+    world.perform_request(node, engine.set_tags(world.now, {"role": "web"}, ()))
+    syncs_before = engine.counters.syncs
+    engine.anti_entropy.consider_hash(world.now, seed.id, seed.engine.membership.hash.hint)
+    assert engine.counters.syncs - syncs_before == is_newcomer
