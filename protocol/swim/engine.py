@@ -122,6 +122,7 @@ class Engine(Components):
             MemberEvent.SELF_REVOKED: (self.leave_sequence.handle_revoked,),
             MemberEvent.SELF_INVITED: (self._rejoin,),
             MemberEvent.SEED_RELEASED: (
+                self.prober.handle_seed_released,
                 self.gossip.handle_seed_released,
                 self.watches.handle_seed_released,
                 self.fact_tree.handle_seed_released,

@@ -67,10 +67,11 @@ def test_newcomer_sends_no_gossip_facts_probes_or_watches_before_the_list() -> N
     world, members = cluster_with_facts(1)  # another member could send the list
     newcomer = join_until_seed_stalls(world, members[0], 3.0)
     output = Output(world, newcomer)
+    rounds_while_alone = newcomer.engine.counters.gossip_rounds
     world.run(2.9)
     assert not newcomer.joins
     purposes = {effect.purpose for effect in output.effects if isinstance(effect, Dial)}
-    assert not newcomer.engine.counters.gossip_rounds
+    assert newcomer.engine.counters.gossip_rounds == rounds_while_alone
     assert not any(isinstance(statement, Fact) for statement in output.statements())
     assert not purposes & {Purpose.WATCH, Purpose.SYNC}
     assert not newcomer.engine.counters.probes

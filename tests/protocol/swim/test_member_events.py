@@ -30,6 +30,10 @@ TABLE = {
     "PATH_TRUSTED": "Tunnels.close_with",
     "LACKS_FACTS": "SyncScheduler.handle_lacks_facts",
     "SYNC_FAILED": "Fallback.handle_sync_failed",
+    "SEED_RELEASED": (
+        "Prober.handle_seed_released, Gossiper.handle_seed_released, Watches.handle_seed_released, "
+        "FactTree.handle_seed_released"
+    ),
     "SEATS_CHANGED": "SeatConflict.settle",
     "SELF_REVOKED": "LeaveSequence.handle_revoked",
     "SELF_INVITED": "Engine._rejoin",
