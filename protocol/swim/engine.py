@@ -82,6 +82,7 @@ class Engine(Components):
         return {
             MemberEvent.ALIVE: (
                 self._meet_peer,
+                self.streams.record_if_late,
                 self.reconnector.handle_alive,
                 self.prober.watch,
                 self.watches.handle_alive,
@@ -178,6 +179,8 @@ class Engine(Components):
         if due is not None and due <= now and self.stall_detector.check(now, due):
             self.handle_backlog(now)
             self.prober.begin_anew(now)
+            if self.stall_detector.is_starved:
+                self.local.expect_accusation(now)
 
     def handle_backlog(self, now: float) -> None:
         """Record that input may be waiting unread, so that a missing response does not show that a host is silent."""
@@ -229,7 +232,7 @@ class Engine(Components):
         self.check_stall(now)
         if not self.membership.revocations.is_revoked(self.context.own_id):
             lifecycle.rejoin(self, now)
-        return self.streams.dial_join(address), self.context.drain()
+        return self.streams.dial_join(now, address), self.context.drain()
 
     def invite(self, now: float, address: Address) -> tuple[int, list[Effect]]:
         """Invite the node at an address. A `JoinEnded` effect with the returned stream ID follows.
@@ -237,7 +240,7 @@ class Engine(Components):
         If either node had left, it becomes alive again once the handshake succeeds.
         """
         self.check_stall(now)
-        return self.streams.dial_join(address, Purpose.INVITE), self.context.drain()
+        return self.streams.dial_join(now, address, Purpose.INVITE), self.context.drain()
 
     def request_sync(self, now: float, id: MemberId, reason: SyncReason) -> list[Effect]:
         """Ask for a sync with a member. The reason decides whether and when it starts."""

@@ -411,6 +411,11 @@ class OwnRecord:
         if now >= self._repeat_at and not self.has_left:
             self._publish_refutation(now)
 
+    def expect_accusation(self, now: float) -> None:
+        """Refute with the next input, because an accusation could wait in the queue until its timeout."""
+        if self._repeat_at == inf:
+            self._repeat_at = now
+
     def handle_caught_up(self) -> None:
         """Stop repeating the last refutation."""
         self._repeat_at = inf

@@ -1,7 +1,8 @@
 """Detection times in the `lan` profile: virtual seconds from a fault until the last member's verdict.
 
 A change that gives slow members more time must not also give it to dead ones. Each fault is therefore measured in a
-settled cluster, and just after the events that make a healthy member look slow.
+settled cluster, and just after the events that make a healthy member look slow. Only a hang after a refutation is meant
+to take longer: three times the shortest timeout.
 """
 
 from collections.abc import Callable, Iterator
@@ -97,7 +98,7 @@ EXPECTED_S = {
     (hang, after_join):         ((5, 8),    (6.9, 10),   (8.3, 11.5)),
     (hang, after_restart):      ((5, 8),    (6.9, 10),   (8.3, 11.5)),
     (hang, after_tags):         ((5, 8),    (6.9, 10),   (8.3, 11.5)),
-    (hang, after_pause):        ((5, 9),    (6.9, 13),   (8.3, 14)),
+    (hang, after_pause):        ((12, 18),  (17, 24),    (22, 29)),
     (kill, settled):            ((3, 4),    (3, 4),      (3, 4)),
     (kill, after_join):         ((3, 4),    (3, 4),      (3, 4)),
     (kill, after_restart):      ((3, 4),    (3, 4),      (3, 4)),

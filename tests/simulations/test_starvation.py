@@ -10,7 +10,7 @@ from shoal.simulations.faults import Starve
 from shoal.simulations.run import Run
 from shoal.simulations.scenarios import SCENARIOS
 from shoal.simulations.world import ObjectTransport, World
-from tests.simulations.playbook import HOUR_S, all_see, changes, failures
+from tests.simulations.playbook import HOUR_S, all_alive, all_see, changes, failures
 
 pytestmark = pytest.mark.slow
 
@@ -48,7 +48,7 @@ def behind(seed, *, loss=0.0):
 
 
 FAULTS = {
-    "hang": (lambda world, node: world.pause(node, HOUR_S), 14),
+    "hang": (lambda world, node: world.pause(node, HOUR_S), 27),
     "kill": (lambda world, node: world.crash(node), 4),
     "power cut": (lambda world, node: world.crash(node, host=True), 14),
 }
@@ -85,3 +85,38 @@ def test_member_with_spare_cpu_refutes_once():
     pause_until_suspected(world, paused)
     world.run(30.0)
     assert paused.engine.local.incarnation == incarnation + 1
+
+
+def test_member_that_has_just_refuted_survives_a_longer_pause():
+    world = World(1, transport=ObjectTransport)
+    slow = world.settled(10)[-1]
+    pause_until_suspected(world, slow)
+    world.run(8.0)
+    world.pause(slow, 10.0)
+    world.run(20.0)
+    assert not failures(world.nodes)
+
+
+def test_member_that_stalls_again_and_again_needs_no_accusation_to_get_more_time():
+    world = World(1, transport=ObjectTransport)
+    slow = world.settled(10)[-1]
+    world.run(2.0)
+    for pause_s in (1.2, 2.0):
+        world.pause(slow, pause_s)
+        world.run(pause_s + 0.05)
+    world.run(0.3)
+    world.pause(slow, 10.0)
+    world.run(20.0)
+    assert not failures(world.nodes)
+
+
+def test_seed_that_was_slow_to_admit_a_newcomer_gets_more_time():
+    world = World(1, transport=ObjectTransport)
+    seed = world.add()
+    newcomer = world.add()
+    world.pause(seed, 3.0)
+    world.join(newcomer, seed)
+    assert world.run_until(lambda: all_alive(world.nodes), 10.0, 0.05) is not None
+    world.pause(seed, 10.0)
+    world.run(20.0)
+    assert not failures(world.nodes)

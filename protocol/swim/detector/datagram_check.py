@@ -116,12 +116,12 @@ class DatagramCheck:
         return id in self._context.paths or now < self._distrusted_until.get(id, now)
 
     def may_be_behind(self, now: float, id: MemberId) -> bool:
-        """Return whether a member is accused or has recently refuted, so that a backlog would explain its silence."""
+        """Return whether a member is accused or has recently lagged, so that a backlog would explain its silence."""
         context = self._context
         member = context.membership.get(id)
         is_accused = member is not None and bool(member.entry.accusations)
         recent_s = RESUMED_INTERVALS * context.settings.probe_interval_s
-        return is_accused or context.times.has_refuted_since(id, now - recent_s)
+        return is_accused or context.times.has_lagged_since(id, now - recent_s)
 
     def forget(self, now: float, id: MemberId) -> None:
         """Drop what is known about the path to a member that is no longer live."""

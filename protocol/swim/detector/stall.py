@@ -42,6 +42,8 @@ class StallDetector:
         self._shortest_s = context.settings.probe_timeout_s * STALL_SHARE
         self._last_grace_at = self._floor_raised_at = float("-inf")
         self._point_s = context.settings.probe_interval_s * LOAD_SHARE
+        self.is_starved = False
+        """Whether the last stall could have failed a probe of this node, and soon followed another."""
         self._load = 0.0
         """Moving average of the lateness in points. Samples are capped, so that one long pause is soon forgotten."""
 
@@ -55,6 +57,8 @@ class StallDetector:
         if now - due <= self._shortest_s:
             return False
         settings = context.settings
+        follows_stall = due - context.stalled_at < GRACE_PAUSE * settings.probe_interval_s
+        self.is_starved = follows_stall and now - due > settings.probe_interval_s
         context.stalled_at, context.stall_s = now, now - due
         context.counters.stalls += 1
         is_long = context.stall_s > settings.probe_timeout_s * DOUBT_SHARE

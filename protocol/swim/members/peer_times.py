@@ -15,7 +15,7 @@ RTT_WEIGHT = 0.25
 class PeerTimes:
     """This node's measurements of one member."""
 
-    __slots__ = ("agreed_at", "differs", "is_relayed", "is_silent", "latest_s", "refuted_at", "resumed_at", "rtt_s")
+    __slots__ = ("agreed_at", "differs", "is_relayed", "is_silent", "lagged_at", "latest_s", "resumed_at", "rtt_s")
 
     def __init__(self) -> None:
         self.rtt_s: float | None = None
@@ -30,8 +30,8 @@ class PeerTimes:
         """Whether its last probe failed and it has not answered one in time since."""
         self.is_relayed = False
         """Whether a relay answered a probe for it, and it has not answered one in time since."""
-        self.refuted_at = -inf
-        """When a record of it last arrived that changed nothing but the incarnation."""
+        self.lagged_at = -inf
+        """When it last showed that it is alive but may be behind: by refuting, or by responding late to a join."""
         self.resumed_at = -inf
         """When it last refuted a suspicion during which its host accepted a connection."""
 
@@ -65,10 +65,10 @@ class TimesTable:
             held = self._held[id] = PeerTimes()
         return held
 
-    def has_refuted_since(self, id: MemberId, at: float) -> bool:
-        """Return whether a member has recently signed a record only to show that it is alive."""
+    def has_lagged_since(self, id: MemberId, at: float) -> bool:
+        """Return whether a member has refuted, or responded late to a join, after a given time."""
         times = self.find(id)
-        return times is not None and times.refuted_at > at
+        return times is not None and times.lagged_at > at
 
     def rtt_s(self, id: MemberId) -> float | None:
         """Return a member's smoothed round-trip time, if measured."""

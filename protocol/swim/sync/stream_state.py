@@ -46,6 +46,8 @@ class StreamState:
     was_live: bool = False
     comes_in: bool = False
     """Whether this node is the newcomer: it asked to join, or was alone when it invited or was invited."""
+    dialed_at: float = 0.0
+    """When this node began its join or invitation."""
     brings_first_list: bool = False
     """Whether this node was alone when the join began, so that the peer became its `awaited_seed`."""
     opened_at: float = 0.0

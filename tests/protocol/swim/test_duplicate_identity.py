@@ -333,7 +333,7 @@ def test_machine_restored_from_a_snapshot_gets_a_new_start() -> None:
 
 def refused_until(engine: Engine, since: float, until: float, *, is_answered: bool) -> list[Effect]:
     """Refuse an engine with ID_IN_USE and run it; PEER answers its pings, or nobody does."""
-    effects = engine.handle_stream_closed(since, engine.streams.dial_join(ELSEWHERE), Refusal.ID_IN_USE, "")
+    effects = engine.handle_stream_closed(since, engine.streams.dial_join(since, ELSEWHERE), Refusal.ID_IN_USE, "")
     for step in range(round(10 * since), round(10 * until)):
         news = advance(engine, step / 10)
         effects += news

@@ -7,8 +7,8 @@ from tests.protocol.swim.bench import FIRST, ME, PEER, deliver_claim, started
 
 TABLE = {
     "ALIVE": (
-        "Engine._meet_peer, Reconnector.handle_alive, Prober.watch, Watches.handle_alive, AntiEntropy.handle_alive, "
-        "Tunnels.handle_alive, FactTree.handle_alive, Fallback.track"
+        "Engine._meet_peer, Streams.record_if_late, Reconnector.handle_alive, Prober.watch, Watches.handle_alive, "
+        "AntiEntropy.handle_alive, Tunnels.handle_alive, FactTree.handle_alive, Fallback.track"
     ),
     "RETURNED": "Heal.handle_returned",
     "SUSPECTED": (
