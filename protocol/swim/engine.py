@@ -641,7 +641,6 @@ class Engine(Components):
         self.check_stall(now)
         if context.behind_at < now:
             self.local.handle_caught_up()
-        self.local.repeat_refutation(now)
         for timer, about in context.timers.drain_due(now):
             self._timers[timer](now, *(() if about is None else (about,)))
         return context.drain()

@@ -29,6 +29,7 @@ from shoal.protocol.wire.message import Claim, Forgotten, Packet, Ping
 from shoal.protocol.wire.statement import (
     CAN_WATCH,
     CAPABILITIES,
+    IS_LAGGING,
     LEFT_ON_ERROR,
     OTHER_STATEMENTS,
     RECORD_SIZE_MAX,
@@ -55,6 +56,9 @@ REFUTATION_PAUSE = 0.5
 incarnation, and is still far below the shortest suspicion timeout."""
 REPEAT_PAUSE = 2
 """Probe intervals between the records of a node that is still behind after a refutation."""
+BEHIND_INTERVALS = 5
+"""Probe intervals for which a backlog or a long stall explains an accusation. A starved node notices a backlog only
+between two batches of datagrams, and takes seconds for one."""
 DOUBT_PAUSE = 10
 DOUBTS_BURST = 3
 """Rate limit for accusations that raise this node's awareness score: three, then one per ten probe intervals, from all
@@ -217,12 +221,13 @@ class OwnRecord:
             if id != context.own_id and (address := context.address(id)) is not None:
                 context.emit(Send(id, address, Packet((), ()), introduce=True))
 
-    def _publish(self, now: float, profile: Profile, incarnation: int) -> None:
+    def _publish(self, now: float, profile: Profile, incarnation: int, *, is_lagging: bool = False) -> None:
         if incarnation > INCARNATION_MAX:
             raise InvalidRequest("this identity has used up its incarnations: start with a new data directory")
         back_by = self._context.timers.deadline(Timer.STOP)
         grace_s = 0 if back_by is None else max(0, round(back_by - now))
-        record, large_tags = self._compose(profile, incarnation, has_left=self.has_left, stop_grace_s=grace_s)
+        signed = replace(profile, capabilities=profile.capabilities | IS_LAGGING) if is_lagging else profile
+        record, large_tags = self._compose(signed, incarnation, has_left=self.has_left, stop_grace_s=grace_s)
         if large_tags or self.large_tags:
             self.publish_tags(now, encode_tags(profile.tags) if large_tags else None)
         self.large_tags = large_tags
@@ -406,10 +411,11 @@ class OwnRecord:
         """Publish a new record if this node has been behind with its input ever since it last did.
 
         A new probe would wait behind that input, and so would the accusation that follows. The record spares it both,
-        because members do not probe a member that has just refuted. The records stop when the process does.
+        because members do not probe a member that lags. Call this only for a received datagram, so that
+        the records stop when the process hangs or can no longer be reached.
         """
         if now >= self._repeat_at and not self.has_left:
-            self._publish_refutation(now)
+            self._publish_refutation(now, is_lagging=True)
 
     def expect_accusation(self, now: float) -> None:
         """Refute with the next input, because an accusation could wait in the queue until its timeout."""
@@ -420,9 +426,9 @@ class OwnRecord:
         """Stop repeating the last refutation."""
         self._repeat_at = inf
 
-    def _publish_refutation(self, now: float) -> None:
+    def _publish_refutation(self, now: float, *, is_lagging: bool) -> None:
         self._repeat_at = now + REPEAT_PAUSE * self._context.settings.probe_interval_s
-        self._publish(now, self.profile, self.incarnation + 1)
+        self._publish(now, self.profile, self.incarnation + 1, is_lagging=is_lagging)
 
     def _refute(self, now: float) -> bool:
         """Increment the incarnation, or schedule that if the rate limit is exceeded. Return whether it was done now."""
@@ -434,7 +440,8 @@ class OwnRecord:
             return False
         context.counters.refutations += 1
         context.emit(Refuted())
-        self._publish_refutation(now)
+        was_behind = now - context.behind_at < BEHIND_INTERVALS * context.settings.probe_interval_s
+        self._publish_refutation(now, is_lagging=was_behind)
         return True
 
     def renamed(self, display_name: str) -> Profile:

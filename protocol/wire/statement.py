@@ -106,6 +106,8 @@ SCOPES_EXTERNAL_NODES = 2_048
 """The capability bit of a node that keeps the external nodes of different datacenters apart."""
 NAMES_MISSING = 8_192
 """The capability bit of a node that publishes which remembered members it misses."""
+IS_LAGGING = 16_384
+"""Set among the capability bits of a refutation by a member that is behind with its input."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15
@@ -168,6 +170,11 @@ class Record:
     def left_on_error(self) -> bool:
         """Whether the member has left because its program ended with an error."""
         return self.has_left and bool(self.capabilities & LEFT_ON_ERROR)
+
+    @property
+    def is_lagging(self) -> bool:
+        """Whether the member was behind with its input when it signed this."""
+        return bool(self.capabilities & IS_LAGGING)
 
     @property
     def goodbye(self) -> bool:

@@ -120,3 +120,47 @@ def test_seed_that_was_slow_to_admit_a_newcomer_gets_more_time():
     world.pause(seed, 10.0)
     world.run(20.0)
     assert not failures(world.nodes)
+
+
+def test_member_that_stalls_and_receives_nothing_is_declared_failed():
+    world = World(1, transport=ObjectTransport)
+    *others, deaf = world.settled(10)
+    world.run(2.0)
+    world.network.cut(others, [deaf], both_ways=False)
+    for _ in range(7):
+        world.pause(deaf, 1.6)
+        world.run(2.0)
+    assert all_see(others, deaf, Status.FAILED)
+
+
+def change_large_tag(world, node):
+    for letter in "ab":
+        world.perform_request(node, node.engine.set_tags(node.now(world.now), {"key": letter * 600}, ()))
+        world.run(2.0)
+
+
+def break_one_link(world, node):
+    world.network.cut([world.nodes[0]], [node])
+    world.run(70.0)
+
+
+def heal_a_split(world, node):
+    world.network.cut(world.nodes[:5], world.nodes[5:])
+    world.run(40.0)
+    world.network.heal()
+    assert world.run_until(lambda: all_alive(world.nodes), 30.0, 0.1) is not None
+    world.run(10.0)
+
+
+@pytest.mark.parametrize("prelude", [change_large_tag, break_one_link, heal_a_split])
+def test_other_new_records_earn_no_time(prelude):
+    def detection_s(seed):
+        world = World(seed, transport=ObjectTransport)
+        victim = world.settled(10)[-1]
+        world.run(2.0)
+        prelude(world, victim)
+        world.pause(victim, HOUR_S)
+        return world.run_until(lambda: all_see(world.nodes, victim, Status.FAILED), 60.0, 0.1)
+
+    times_s = [detection_s(seed) for seed in range(1, 6)]
+    assert median(times_s) < 10, times_s

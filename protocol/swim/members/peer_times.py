@@ -31,7 +31,7 @@ class PeerTimes:
         self.is_relayed = False
         """Whether a relay answered a probe for it, and it has not answered one in time since."""
         self.lagged_at = -inf
-        """When it last showed that it is alive but may be behind: by refuting, or by responding late to a join."""
+        """When it last showed that it is alive but may be behind: in a record, or by responding late to a join."""
         self.resumed_at = -inf
         """When it last refuted a suspicion during which its host accepted a connection."""
 
@@ -66,7 +66,7 @@ class TimesTable:
         return held
 
     def has_lagged_since(self, id: MemberId, at: float) -> bool:
-        """Return whether a member has refuted, or responded late to a join, after a given time."""
+        """Return whether a member has shown after a given time that it may be behind."""
         times = self.find(id)
         return times is not None and times.lagged_at > at
 
