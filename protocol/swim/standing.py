@@ -147,6 +147,10 @@ class OwnStanding:
         """Return whether this node could still lose a race for the last seat."""
         return self.accepts(now, Input.LOST_RACE)
 
+    def is_newcomer(self, now: float) -> bool:
+        """Return whether this node has just joined, and the other members did not know it before."""
+        return self.is_on_probation(now) and not self._was_member
+
     def obeys(self, sender: MemberId | None) -> bool:
         """Return whether to believe a member that says that this node has no seat."""
         return not self._was_member or sender == self._seed

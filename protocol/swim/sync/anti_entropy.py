@@ -113,8 +113,7 @@ class AntiEntropy:
         is_congested = queue.size - queue.accusations_size > CONGESTED_SIZE  # ring checks repair accusations
         is_not_gossiped = now < self._context.mass_return_until
         # What a newcomer has missed of simultaneous joins was sent before others knew of it, and will not come again.
-        is_newcomer = self._context.standing.is_on_probation(now)
-        can_catch_up = is_newcomer and self._context.slowdown == 1
+        can_catch_up = self._context.standing.is_newcomer(now) and self._context.slowdown == 1
         if is_congested or is_not_gossiped or can_catch_up or self._misses_awaited_facts(now):
             return True
         if self._is_gossip_quiet(now):
