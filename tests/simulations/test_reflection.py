@@ -1,6 +1,7 @@
 """Traffic that an attacker can direct to a third party's address through members. All messages are sealed."""
 
 from collections.abc import Callable
+from statistics import median
 
 import pytest
 
@@ -22,8 +23,8 @@ PROBES_SIZE = 5 * 512
 class Reflection:
     """Five members, one of which uses another to attack an outside host."""
 
-    def __init__(self) -> None:
-        self.world, self.transport, nodes = sealed_cluster()
+    def __init__(self, seed: int = 1) -> None:
+        self.world, self.transport, nodes = sealed_cluster(seed=seed)
         self.world.run(30.0)
         self.relay, self.mallory = nodes[0], nodes[4]
         self.victim = self.world.add("victim")
@@ -105,9 +106,10 @@ def test_traffic_is_amplified_without_address_verification(
     attack: Callable[[Reflection], None], factor: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(AddressProofs, "is_proven", lambda self, id, address: True)
-    reflection = Reflection()
-    attack(reflection)
-    assert reflection.received > factor * reflection.sent
+    reflections = [Reflection(seed) for seed in range(1, 6)]  # gossip picks its targets at random
+    for reflection in reflections:
+        attack(reflection)
+    assert median(one.received / one.sent for one in reflections) > factor
 
 
 def bytes_to_victim(*, accuse: bool) -> int:
