@@ -86,5 +86,5 @@ SCENARIO = Scenario(
     judge=judge,
     false_positives=FalsePositivePolicy.UNHARMED,
     sizes=(5, 20),
-    reached=("fault_stutter", "pause", "stalls", "suspicions", "refutations"),
+    reached=("fault_stutter", "pause", "stalls", "suspicions", "returns_from_suspicion"),
 )
