@@ -23,7 +23,7 @@ class PlainCatalog(Catalog):
     def __init__(self, harness: CatalogHarness) -> None:
         super().__init__(harness.membership, 0)
         self.topics = self.listings.topics = PlainIndex(self)
-        self.nodes = PlainNodeList(harness.membership, self.listings, self.external)
+        self.nodes = PlainNodeList(harness.membership, self.listings, self.external, self._supervisor)
 
 
 class PlainNodeList(NodeList):

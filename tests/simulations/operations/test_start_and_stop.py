@@ -163,5 +163,6 @@ def test_crash_of_a_task_ends_a_shielded_leave_and_is_the_only_error(tmp_path):
                 with trio.fail_after(5, shield=True):
                     await node.leave()
 
-    with pytest.raises(ZeroDivisionError):
+    with pytest.raises(shoal.NodeEnded) as raised:
         trio.run(main)
+    assert isinstance(raised.value.__cause__, ZeroDivisionError)

@@ -11,7 +11,7 @@ from shoal.protocol.wire.message import Ack
 from shoal.protocol.wire.statement import Statement, decode_statement, encode_accusation
 from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, deliver_message, only, started, status
 from tests.protocol.swim.detector.effects import pings, requests
-from tests.protocol.swim.detector.test_host_silence import HOST_S, dialed, nack
+from tests.protocol.swim.detector.silent_host import HOST_S, dialed, nack
 from tests.protocol.wire.sample import Author, author
 
 FINAL_PROBE_AT = HOST_S - Settings.lan().probe_timeout_s
