@@ -31,10 +31,6 @@ class ServiceName:
     fails_over: bool = False
     """Whether other datacenters are tried if this one has no such instance."""
 
-    def covers(self, datacenter: str) -> bool:
-        """Return whether the instances of a datacenter are candidates."""
-        return self.fails_over or datacenter.lower() == self.datacenter
-
 
 @dataclass(frozen=True, slots=True)
 class NodeName:

@@ -67,7 +67,9 @@ class Responder:
     def respond_now(self, query: DnsQuery, *, is_tcp: bool, client: str = "") -> bytes | None:
         """Return the response if it is an error or is cached; otherwise call `respond`."""
         answer = self._answer_now(query)
-        if answer is None or (self._forwarder is not None and self._needs_recursor(query, answer, client)):
+        if answer is None or self._should_wait(query, answer):
+            return None
+        if self._forwarder is not None and self._needs_recursor(query, answer, client):
             return None
         return self._pack(query, answer, is_tcp, client)
 
@@ -88,6 +90,22 @@ class Responder:
 
     async def _answer(self, query: DnsQuery) -> Answer:
         """Return what the catalog alone says."""
+        answer = await self._read(query)
+        if not self._should_wait(query, answer):
+            return answer
+        with trio.move_on_after(self._catalog.sync.lookup_wait_s):
+            await self._catalog.sync.wait_for_returned_peers()
+        return await self._read(query)
+
+    def _should_wait(self, query: DnsQuery, answer: Answer) -> bool:
+        """Return whether facts that are about to arrive may replace an error. Reverse names have recursors."""
+        if answer.rcode != Rcode.SERVFAIL:
+            return False
+        sync = self._catalog.sync
+        is_reverse = self._zone.domain_of(decode_name(query.name)) in REVERSE_ZONES
+        return sync.is_readable and sync.lookup_wait_s > 0 and not is_reverse
+
+    async def _read(self, query: DnsQuery) -> Answer:
         known = self._answer_now(query)
         answer: Answer = await run_job(self._build, query) if known is None else known
         return answer

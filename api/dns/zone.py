@@ -6,7 +6,6 @@ name: one that exists gets NOERROR for every type, with the SOA record if it has
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import partial
 from random import choice
 from typing import Final
 
@@ -20,9 +19,10 @@ from shoal.api.dns.query import HEADER
 from shoal.api.dns.records import Answer, Labels, Record, encode_glue, encode_name, encode_record, pointer
 from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
-from shoal.api.facade.catalog import CatalogNode, Offer, TopicWatch
+from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.failover import FAILOVER_WATCHES
-from shoal.api.facade.service_health import Instance, read_instances
+from shoal.api.facade.lookup import Lookup, cut_off_reason, filter_offers, find
+from shoal.api.facade.service_health import HealthFilter, Instance
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import Address
@@ -146,8 +146,8 @@ class Zone:
         return not readings or any(map(self._cut_off_reason, readings))
 
     def _cut_off_reason(self, name: ServiceName | NodeName) -> str:
-        if isinstance(name, ServiceName) and name.fails_over:
-            return self._facade.failover.cut_off_reason(name.datacenter)
+        if isinstance(name, ServiceName):
+            return cut_off_reason(self._facade, self._wanted(name))
         return self._catalog.sync.cut_off_reason_in(name.datacenter)
 
     def _watch(self, sources: Sources, *watches: TopicWatch) -> None:
@@ -235,39 +235,42 @@ class Zone:
         found = yield from self._find_service(name, lookup)
         if found is not None or name.tag not in ("", GOSSIP_TAG):
             return found
-        for _, services in self._offers(name):
-            if any(one.value.id != METRICS_ID for one in services):
+        wanted = self._wanted(name)
+        for node, services in self._catalog.instances(name.service):
+            if wanted.covers(node) and any(one.value.id != METRICS_ID for one in services):
                 return None
             yield
         members = yield from self._find_service(replace(name, service=OWN_SERVICE, tag=""), lookup)
         return members if name.tag or members is None else _Found()
 
+    def _wanted(self, name: ServiceName) -> Lookup:
+        tags = frozenset([name.tag] if name.tag else [])
+        health = HealthFilter.for_dns(only_passing=self._options.only_passing)
+        return Lookup(name.service, tags, health, name.datacenter, name.fails_over)
+
     def _find_service(self, name: ServiceName, lookup: _Lookup) -> Steps[_Found | None]:
-        self._watch(lookup.sources, TopicWatch("service", name.service))
-        if name.service == OWN_SERVICE:
-            self._watch(lookup.sources, TopicWatch("checks"))
-        statuses = (CheckStatus.PASSING,) if self._options.only_passing else (CheckStatus.PASSING, CheckStatus.WARNING)
-        instances: list[Instance] = []
-        is_branch = False
-        checks_of = partial(self._catalog.checks_of, service=name.service)
-        for instance in (yield from read_instances(self._offers(name), checks_of)):
-            if instance.status in statuses:
-                if _matches(instance, name):
-                    instances.append(instance)
-                else:
-                    is_branch |= any(tag.lower().endswith(f".{name.tag}") for tag in instance.service.value.tags)
-            yield
-        cut_off_reason = self._cut_off_reason(name)
-        if name.fails_over:
-            selection = yield from self._facade.failover.select(instances, name.datacenter)
-            instances = selection.instances
-            cut_off_reason = selection.cut_off_reason
-            if not selection.is_local:
-                self._watch(lookup.sources, *FAILOVER_WATCHES)
-        if not instances:
-            return _Found() if is_branch else None
-        ttl = 0 if cut_off_reason else self._options.service_ttl(name.service)
-        return (yield from self._service_records(instances, ttl, lookup))
+        wanted = self._wanted(name)
+        self._watch(lookup.sources, *wanted.candidate_watches)
+        selection = yield from find(self._facade, wanted)
+        if name.fails_over and not selection.is_local:
+            self._watch(lookup.sources, *FAILOVER_WATCHES)
+        if not selection.instances:
+            return _Found() if (yield from self._is_branch(name)) else None
+        ttl = 0 if selection.cut_off_reason else self._options.service_ttl(name.service)
+        return (yield from self._service_records(selection.instances, ttl, lookup))
+
+    def _is_branch(self, name: ServiceName) -> Steps[bool]:
+        """Return whether a name lies above one that resolves, as `b.web.service` does for the tag `a.b`."""
+        if not name.tag:
+            return False
+        untagged = self._wanted(replace(name, tag=""))
+        offers = self._catalog.offers(name.service)
+        suffix = f".{name.tag}"
+        below = (
+            (node, [one for one in services if any(tag.lower().endswith(suffix) for tag in one.value.tags)])
+            for node, services in offers
+        )
+        return bool((yield from filter_offers(self._catalog, untagged, below)))
 
     def _service_records(self, instances: list[Instance], ttl: int, lookup: _Lookup) -> Steps[_Found]:
         located = yield from gather((one, self._own_host(one)) for one in instances)
@@ -285,16 +288,12 @@ class Zone:
         lookup.sources.is_cacheable &= len(aliases) == 1  # a name can have only one CNAME, so each query picks anew
         return _Found(alias=choice(list(aliases)), ttl=ttl)
 
-    def _offers(self, name: ServiceName) -> Iterator[Offer]:
-        """Yield the nodes of a service. Those of other datacenters have no instances, but still end a step."""
-        for node, services in self._catalog.offers(name.service):
-            yield node, services if name.covers(node.datacenter) else ()
-
     def _own_host(self, instance: Instance) -> Host | None:
         """Return an instance's own location, or None if it has no address or names itself, and so uses its node's."""
         host = service_host(instance.service.value, instance.node)
         readings = self._readings(host.alias) if host and host.alias and not host.addresses else ()
-        return None if any(isinstance(one, ServiceName) and _matches(instance, one) for one in readings) else host
+        names_itself = any(isinstance(one, ServiceName) and _matches(instance, self._wanted(one)) for one in readings)
+        return None if names_itself else host
 
     def _srv_records(
         self, located: list[tuple[Instance, Host | None]], ttl: int, lookup: _Lookup
@@ -356,11 +355,9 @@ class Zone:
         return Answer(records=(ns,) if lookup.type == NS else (self._soa(lookup.domain), ns))
 
 
-def _matches(instance: Instance, name: ServiceName) -> bool:
-    service = instance.service.value
-    if service.name.lower() != name.service or not name.covers(instance.node.datacenter):
-        return False
-    return not name.tag or name.tag in map(str.lower, service.tags)
+def _matches(instance: Instance, wanted: Lookup) -> bool:
+    is_named = instance.service.value.name.lower() == wanted.service
+    return is_named and wanted.covers(instance.node) and wanted.has_tags(instance)
 
 
 def _address_records(addresses: list[bytes], ttl: int, lookup: _Lookup) -> tuple[Record, ...]:

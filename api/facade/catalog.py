@@ -242,8 +242,14 @@ class CatalogView:
     def offers(self, service: str) -> Iterator[Offer]:
         """Like `instances`, but including the `consul` service, which every member offers without registering it."""
         if service.lower() == OWN_SERVICE:
-            yield from ((node, [own_service(node)]) for node in self.members())
-        yield from self.instances(service)
+            return ((node, () if node.is_external else [own_service(node)]) for node in self.nodes())
+        return self.instances(service)
+
+    def datacenters_of(self, service: str) -> set[str]:
+        """Return the lowercase datacenters in which `instances` finds a service."""
+        if service.lower() == OWN_SERVICE:
+            return set()
+        return {self._catalog.of(id).datacenter for id in self._catalog.shown_ids(service)}
 
     def offer(self, service: str, id: MemberId) -> Offer | None:
         """Return a node with its instances of a service, or None if the node is gone."""

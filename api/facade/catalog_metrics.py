@@ -109,6 +109,12 @@ def _services(health: ServiceHealth, datacenters: set[str]) -> tuple[LargeGauge,
             _instances(tallies()),
         ),
         LargeGauge(
+            "shoal_service_down",
+            "1 if `shoal status` finds the service down, otherwise 0, by service and datacenter.",
+            ("datacenter", "service"),
+            ((key.datacenter, key.service, int(tally.state == "down")) for key, tally in tallies()),
+        ),
+        LargeGauge(
             "shoal_service_failing_nodes",
             "Live nodes on which an instance's own checks are not passing, by service and datacenter.",
             ("datacenter", "service"),
@@ -116,7 +122,7 @@ def _services(health: ServiceHealth, datacenters: set[str]) -> tuple[LargeGauge,
         ),
         LargeGauge(
             "shoal_service_missing_tags",
-            "Required tags that no passing or warning instance has, by service and datacenter.",
+            "Required tags that no usable instance has, by service and datacenter.",
             ("datacenter", "service"),
             (
                 (key.datacenter, key.service, len(tally.missing_tags) if tally.total else 0)

@@ -1,4 +1,4 @@
-"""Chooses the datacenter that serves a failover lookup, for DNS, HTTP and embedding programs.
+"""Chooses the datacenter that serves a failover lookup.
 
 The result is that of a catch-all prepared query in Consul: the healthy instances of the first datacenter that has any.
 The lookup's origin comes first. The others follow by distance, or as `failover_datacenters` lists them.
@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from shoal.api.facade.catalog import CatalogView, TopicWatch
+from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.datacenter_ranking import RANKING_WATCHES, DatacenterRanking
 from shoal.api.facade.service_health import Instance
 from shoal.node.node import Node
@@ -26,24 +26,19 @@ FAILOVER_WATCHES: Final = RANKING_WATCHES
 """What a selection depends on besides the service, unless it `is_local`."""
 
 
-def instance_watches(service: str, fails_over: bool) -> tuple[TopicWatch, ...]:
-    """Return what a list of a service's instances depends on."""
-    return (TopicWatch("service", service), *(FAILOVER_WATCHES if fails_over else ()))
-
-
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The result of a failover lookup."""
+    """The result of a lookup."""
 
     instances: list[Instance]
     datacenter: str
-    """Where the instances are. If there are none, the last datacenter that was tried, in lowercase."""
+    """Where the instances are, or empty for anywhere. If there are none, the last one that was tried, in lowercase."""
     failovers: int
     """How many datacenters were tried after the origin."""
     cut_off_reason: str
     """Why a complete view might give another result. If it is set, an empty result must be reported as an error."""
     is_local: bool = False
-    """Whether the lookup began and ended in this node's datacenter."""
+    """Whether a failover lookup began and ended in this node's datacenter."""
 
 
 class Failover:

@@ -6,6 +6,7 @@ each node's worst checks are repeated, which does not change the status of any i
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from enum import Enum
 from typing import Final, NamedTuple, Self
 
 from shoal.api.facade.catalog import CatalogNode, Offer
@@ -19,6 +20,24 @@ SEVERITIES: Final = (CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITI
 REPEATED_MAX: Final = 65_536
 """Node checks in one response, counted per instance: four for each of 16,384 nodes. That is about 15 MB, or ten times
 as much with the longest notes and output."""
+
+
+class HealthFilter(Enum):
+    """The statuses that a lookup accepts."""
+
+    ANY = SEVERITIES
+    USABLE = (CheckStatus.PASSING, CheckStatus.WARNING)
+    PASSING = (CheckStatus.PASSING,)
+
+    @classmethod
+    def for_listing(cls, *, only_passing: bool) -> "HealthFilter":
+        """Return the filter of a list that shows the status of each instance."""
+        return cls.PASSING if only_passing else cls.ANY
+
+    @classmethod
+    def for_dns(cls, *, only_passing: bool) -> "HealthFilter":
+        """Return the filter of DNS, whose clients see no status. Status judges services by it."""
+        return cls.PASSING if only_passing else cls.USABLE
 
 
 class NodeChecks:

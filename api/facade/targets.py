@@ -5,12 +5,12 @@ A loopback address means something different on every host, so it is a target on
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import partial
 from ipaddress import ip_address
 from typing import NamedTuple
 
 from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.facade import Facade
+from shoal.api.facade.lookup import Lookup, as_registered, find
 from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import format_host_port, is_loopback, pack_host
@@ -60,10 +60,9 @@ def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:
 
 def service_targets(facade: Facade, name: str, tags: frozenset[str], client: str) -> Steps[list[Target]]:
     """Return the instances of a service that have all the tags, whatever their health."""
-    checks_of = partial(facade.catalog.checks_of, service=name)
-    instances = yield from read_instances(facade.catalog.instances(name), checks_of)
-    instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
-    instances = yield from gather(instances, lambda one: tags.issubset(one.service.value.tags))
+    lookup = Lookup(name, tags)
+    selection = yield from find(facade, lookup)
+    instances = yield from as_registered(lookup, selection.instances)
     return (yield from _locate(facade, instances, client))
 
 

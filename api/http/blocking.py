@@ -65,16 +65,21 @@ def require_contact(request: Request, catalog: CatalogView, datacenter: str | No
         datacenter: the only one that the result covers, or None if it covers all.
 
     Raises:
+        MustWait: the node is about to learn the facts of a member that has just returned.
         Problem: the node is cut off from its cluster: 503 on the native routes, 500 in the dialects.
     """
     reason = catalog.sync.cut_off_reason if datacenter is None else catalog.sync.cut_off_reason_in(datacenter)
-    require_certainty(request, reason)
+    require_certainty(request, catalog, reason)
 
 
-def require_certainty(request: Request, reason: str) -> None:
-    """Like `require_contact`, given the cut-off reason of a result that covers several datacenters."""
-    if reason:
-        raise _unavailable(request, f"{reason}, and nothing in its partial view matches")
+def require_certainty(request: Request, catalog: CatalogView, reason: str) -> None:
+    """Like `require_contact`, given the cut-off reason of a lookup."""
+    if not reason:
+        return
+    wait_s = catalog.sync.lookup_wait_s
+    if wait_s and request.waited_s < inf:
+        raise MustWait(catalog.sync.wait_for_returned_peers, wait_s)
+    raise _unavailable(request, f"{reason}, and nothing in its partial view matches")
 
 
 def _unavailable(request: Request, reason: str) -> Problem:

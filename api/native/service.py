@@ -6,17 +6,16 @@ make a blocking query, as in Consul.
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from functools import partial
 from typing import Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, redact_checks
-from shoal.api.facade.failover import Failover, instance_watches
+from shoal.api.facade.lookup import Lookup, as_registered, find
 from shoal.api.facade.service_health import (
+    HealthFilter,
     Instance,
     NodeChecks,
     limit_repeats,
-    read_instances,
     worst_status,
 )
 from shoal.api.facade.tokens import Scope
@@ -59,8 +58,6 @@ DETAIL: Final = Parameter("detail", "Also list each node's instances and failing
 FAILOVER: Final = Parameter(
     "failover", "Return only the healthy instances of this datacenter, or else of the nearest that has any.", bool
 )
-NOTHING: Final = JsonList(())
-"""The list of a response in which nothing matches."""
 
 Fields = dict[str, object]
 """The fields of a response, except its index."""
@@ -81,7 +78,7 @@ class ServiceListRoutes(Handlers):
         index = self._index_when_due(request, LIST_WATCHES)
         is_pretty = request.query().is_pretty
         if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
-            response = yield from self._build(request, LIST_WATCHES, index, list_services(self._facade))
+            response = yield from self._build(request, LIST_WATCHES, index, list_services(request, self._facade))
             self._lists[is_pretty] = (index, response)
         return self._lists[is_pretty][1]
 
@@ -99,16 +96,13 @@ class ServiceListRoutes(Handlers):
     def instances(self, request: Request, name: str) -> Steps[Response]:
         """List a service's instances, sorted by node and ID. The list is empty for an unknown service.
 
-        If no service has exactly this name, those that differ in case are listed.
+        Case is ignored, except that instances with exactly this name hide the others of their datacenter.
         """
         query = request.query()
-        is_passing = query.switch("passing")
-        wanted = frozenset(query.every("tag"))
-        failover = self._facade.failover if query.switch("failover") else None
-        watches = instance_watches(name, failover is not None)
-        index = self._index_when_due(request, watches)
-        build = list_instances(self._facade.catalog, name, wanted, is_passing, request.is_redacted, failover)
-        return self._build(request, watches, index, build, failover)
+        health = HealthFilter.for_listing(only_passing=query.switch("passing"))
+        lookup = Lookup(name, frozenset(query.every("tag")), health, fails_over=query.switch("failover"))
+        index = self._index_when_due(request, lookup.watches)
+        return self._build(request, lookup.watches, index, list_instances(request, self._facade, lookup))
 
     @operation(Scope.SERVICE_READ, DETAIL, INDEX, WAIT, PRETTY, answer=NodesAnswer, is_discovery=True)
     def nodes(self, request: Request) -> Steps[Response]:
@@ -143,12 +137,7 @@ class ServiceListRoutes(Handlers):
         return index_of(self._facade.catalog, watches)
 
     def _build(
-        self,
-        request: Request,
-        watches: tuple[TopicWatch, ...],
-        index: int,
-        build: Steps[Fields],
-        failover: Failover | None = None,
+        self, request: Request, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]
     ) -> Steps[Response]:
         """Build an answer.
 
@@ -156,60 +145,50 @@ class ServiceListRoutes(Handlers):
             MustWait: it was slow to build a short while ago.
         """
         known, wait_s = _read_wait(request.query())
-        steps = _write(request, self._facade.catalog, index, build, failover)
+        steps = _write(request, self._facade.catalog, index, build)
         return build_with_backoff(request, self._backoff, watches, index, wait_s if known else 0.0, steps)
 
 
-def _write(
-    request: Request, catalog: CatalogView, index: int, build: Steps[Fields], failover: Failover | None
-) -> Steps[Response]:
+def _write(request: Request, catalog: CatalogView, index: int, build: Steps[Fields]) -> Steps[Response]:
     was_partial = catalog.sync.is_partial
     is_pretty = request.query().is_pretty
     fields = {"index": index, **(yield from build)}
-    if any(value is NOTHING for value in fields.values()):
-        require_certainty(request, catalog.sync.cut_off_reason if failover is None else failover.cut_off_reason())
     if was_partial or catalog.sync.is_partial:
         fields["partial"] = True
     return (yield from write_response(JsonObject(fields.items()), is_pretty))
 
 
-def list_services(facade: Facade) -> Steps[Fields]:
+def list_services(request: Request, facade: Facade) -> Steps[Fields]:
     """Return all services by name, each a `ServiceAnswer`; each instance is counted once, by its status."""
     catalog = facade.catalog
     datacenters = datacenter_names(catalog, catalog.datacenters())
     services = yield from summarize_services(catalog, by_datacenter=len(datacenters) > 1)
+    if not services:
+        require_contact(request, catalog)
     problems = yield from list_problems((yield from facade.catalog_metrics.read_health()))
     return {
-        "services": JsonList(services) if services else NOTHING,
+        "services": JsonList(services),
         "datacenters": datacenters,
         "problems": JsonList(problems),
     }
 
 
-def list_instances(
-    catalog: CatalogView,
-    name: str,
-    tags: frozenset[str],
-    is_passing: bool,
-    is_redacted: bool = False,
-    failover: Failover | None = None,
-) -> Steps[Fields]:
-    """Return the instances of a service that have all the tags and, with `is_passing`, pass."""
-    instances = yield from read_instances(catalog.instances(name), partial(catalog.checks_of, service=name))
-    instances = (yield from gather(instances, lambda one: one.service.value.name == name)) or instances
-    datacenters = datacenter_names(catalog, {one.node.datacenter for one in instances})
-    instances = yield from gather(instances, lambda one: tags.issubset(one.service.value.tags))
+def list_instances(request: Request, facade: Facade, lookup: Lookup) -> Steps[Fields]:
+    """Return the instances that a lookup finds."""
+    catalog = facade.catalog
+    selection = yield from find(facade, lookup)
+    instances = yield from as_registered(lookup, selection.instances)
+    if not instances:
+        require_certainty(request, catalog, selection.cut_off_reason)
     yield from limit_repeats([one.node_checks for one in instances])
-    if is_passing:
-        instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-    fields: Fields = {"service": name, "instances": NOTHING, "datacenters": datacenters}
-    if failover is not None:
-        selection = yield from failover.select(instances)
-        instances = selection.instances
+    answers = (instance_answer(one, redact_checks(one.checks, request.is_redacted)) for one in instances)
+    fields: Fields = {
+        "service": lookup.service,
+        "instances": JsonList(answers),
+        "datacenters": datacenter_names(catalog, catalog.datacenters_of(lookup.service)),
+    }
+    if lookup.fails_over:
         fields["failovers"] = selection.failovers
-    if instances:
-        answers = (instance_answer(one, redact_checks(one.checks, is_redacted)) for one in instances)
-        fields["instances"] = JsonList(answers)
     return fields
 
 

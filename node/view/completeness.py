@@ -2,7 +2,7 @@
 
 The catalog lives in memory, so a node starts with its own services only. A load balancer that read it then would drop
 every other route. Front ends therefore serve cluster-wide reads only while `is_readable`. While `cut_off_reason` is
-set, they serve what they have, and return an error in place of an empty result.
+set, they serve what they have, and return an error in place of an empty result, after `wait_for_returned_peers`.
 """
 
 import logging
@@ -197,6 +197,16 @@ class Completeness:
     async def wait_readable(self) -> None:
         """Wait while the node waits for its first sync, which takes `LOAD_WAIT_S_MAX` at most."""
         while self.view is View.WAITING and not self.is_stopping:
+            await self._changed.wait()
+
+    @property
+    def lookup_wait_s(self) -> float:
+        """For how long a lookup should wait before it fails, because a peer's facts are about to arrive."""
+        return self._peers.lookup_wait_s(self._driver.now)
+
+    async def wait_for_returned_peers(self) -> None:
+        """Wait for the facts of the peers that have just returned. The caller's timeout is `lookup_wait_s`."""
+        while self.lookup_wait_s:
             await self._changed.wait()
 
     async def wait_changed(self) -> None:

@@ -32,6 +32,8 @@ STRAGGLER_WAIT_S: Final = 5.0
 """How long it holds them after that sync for the remaining peers, which may be starting too."""
 UPLINK_WAIT_S: Final = 1.0
 """How long it holds them for a first response from the members of other datacenters."""
+RETURN_WAIT_S: Final = 1.5
+"""How long a lookup without a result waits for the facts of a peer that has just returned. DNS clients retry at 2 s."""
 DOUBT_INTERVALS: Final = 45
 """Probe intervals for which a large loss is doubted: enough for a switch to fail over, or for a rack to reboot."""
 LARGE_LOSS_MIN: Final = 2
@@ -198,6 +200,11 @@ class PeerTable:
     def awaited_since(self) -> float:
         """When the longest current wait for a peer's facts began."""
         return next(iter(self._awaited_at.values()), inf)
+
+    def lookup_wait_s(self, now: float) -> float:
+        """Return for how much longer a lookup may wait for a peer's facts, rather than fail."""
+        latest_at = next(reversed(self._awaited_at.values()), -inf)
+        return max(0.0, latest_at + RETURN_WAIT_S - now)
 
     def is_doubted(self, id: MemberId) -> bool:
         """Return whether a peer is in doubt."""

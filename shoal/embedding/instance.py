@@ -1,21 +1,24 @@
 """The instances of a service as an embedding program sees them: listing them, and watching the list."""
 
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, field
+from functools import partial
+
+import trio
 
 from shoal.api.facade import Facade
-from shoal.api.facade.failover import Selection, instance_watches
-from shoal.api.facade.service_health import Instance as CatalogInstance
-from shoal.api.facade.service_health import NodeChecks
-from shoal.embedding.member import Member, convert_member
+from shoal.api.facade.catalog import CatalogNode
+from shoal.api.facade.lookup import Lookup, as_registered, find
+from shoal.api.facade.service_health import HealthFilter
+from shoal.embedding.member import Member, convert_member, describe_external
 from shoal.node.arguments import (
     as_text,
     as_texts,
 )
-from shoal.node.runtime.scheduler import run_job
+from shoal.node.runtime.scheduler import Steps, gather, run_job
 from shoal.node.view.completeness import CatalogUnavailable
-from shoal.protocol.address import format_host_port, split_host_port
-from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus
+from shoal.protocol.address import format_host_port
+from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId, parse_ulid
 
@@ -25,6 +28,7 @@ class Instance:
     """An instance of a service, with the member that runs it."""
 
     member: Member
+    """For an external node, a stand-in that is always alive, and has the node's name, address and metadata."""
     service: Service
     status: CheckStatus
     """The worst status of its own checks and its member's; passing if there are none."""
@@ -33,9 +37,12 @@ class Instance:
     """The service's address, or else its member's. An IPv6 address has no brackets."""
     port: int = field(default=0, kw_only=True)
     """0 if the service has no port."""
+    is_external: bool = field(default=False, kw_only=True)
+    """Whether it is on an external node, which is not a member and cannot receive messages."""
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "host", self.service.address or split_host_port(self.member.address)[0])
+        member_host = self.member.address.rpartition(":")[0].strip("[]")
+        object.__setattr__(self, "host", self.service.address or member_host)
         object.__setattr__(self, "port", self.service.port)
 
     @property
@@ -47,46 +54,58 @@ class Instance:
 async def list_instances(
     facade: Facade, name: str, passing: bool = False, tags: Iterable[str] = (), failover: bool = False
 ) -> list[Instance]:
-    """Return the instances of a service on live members, ordered by member name.
+    """Return the instances of a service on live members and external nodes, ordered by the node's name.
 
     Raises:
         CatalogUnavailable: the node is leaving in order to exit, or is cut off and knows no such instance.
     """
-    name, wanted = as_text("the service's name", name), set(as_texts("tags", tags))
-    await facade.catalog.sync.require_readable()
-    members: dict[str, Member] = {}
-    found = []
-    for member, instance in _live_instances(facade, name):
-        if passing and instance.status is not CheckStatus.PASSING:
-            continue
-        if wanted.issubset(instance.service.value.tags):
-            members[instance.node.member_id] = member
-            found.append(instance)
-    reason = facade.catalog.sync.cut_off_reason
-    if failover:
-        selection: Selection = await run_job(facade.failover.select, found)
-        found = selection.instances
+    return await _look_up(facade, _read_lookup(name, passing, tags, failover))
+
+
+def _read_lookup(name: str, passing: bool, tags: Iterable[str], failover: bool) -> Lookup:
+    service = as_text("the service's name", name)
+    health = HealthFilter.for_listing(only_passing=passing)
+    return Lookup(service, frozenset(as_texts("tags", tags)), health, fails_over=failover)
+
+
+async def _look_up(facade: Facade, lookup: Lookup) -> list[Instance]:
+    sync = facade.catalog.sync
+    await sync.require_readable()
+    instances: list[Instance]
+    try:
+        instances = await run_job(partial(_find, facade), lookup)
+    except CatalogUnavailable:
+        with trio.move_on_after(sync.lookup_wait_s):
+            await sync.wait_for_returned_peers()
+        await sync.require_readable()
+        instances = await run_job(partial(_find, facade), lookup)
+    return instances
+
+
+def _find(facade: Facade, lookup: Lookup) -> Steps[list[Instance]]:
+    selection = yield from find(facade, lookup)
+    live = yield from gather(selection.instances, lambda one: not one.node.is_failed)
+    members: dict[str, Member | None] = {}
+    instances = []
+    for one in (yield from as_registered(lookup, live)):
+        node = one.node
+        if node.member_id not in members:
+            members[node.member_id] = _live_member(facade, node)
+        if (member := members[node.member_id]) is not None:
+            instances.append(Instance(member, one.service.value, one.status, is_external=node.is_external))
+        yield
+    if not instances and selection.cut_off_reason:
         reason = selection.cut_off_reason
-    if not found and reason:
-        raise CatalogUnavailable(f"{reason}, so it cannot tell whether {name!r} has instances")
-    return [Instance(members[one.node.member_id], one.service.value, one.status) for one in found]
+        raise CatalogUnavailable(f"{reason}, so it cannot tell whether {lookup.service!r} has instances")
+    return instances
 
 
-def _live_instances(facade: Facade, name: str) -> Iterator[tuple[Member, CatalogInstance]]:
-    for node, services in facade.catalog.instances(name):
-        if node.is_external or node.is_failed:
-            continue
-        view = facade.members.get(MemberId(parse_ulid(node.member_id)))
-        if view is None:
-            continue
-        member = convert_member(view)
-        if not member.is_live:
-            continue
-        # The member's own status already tells whether it is alive.
-        checks = NodeChecks(one for one in facade.catalog.checks_of(node, name) if one.check.id != SERF_HEALTH_ID)
-        for stored in services:
-            if stored.value.name == name:
-                yield member, CatalogInstance(node, stored, checks)
+def _live_member(facade: Facade, node: CatalogNode) -> Member | None:
+    if node.is_external:
+        return describe_external(node, facade.config.region)
+    view = facade.members.get(MemberId(parse_ulid(node.member_id)))
+    member = None if view is None else convert_member(view)
+    return member if member is not None and member.is_live else None
 
 
 class InstanceWatch(AsyncIterator[list[Instance]]):
@@ -100,11 +119,8 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
         self, facade: Facade, name: str, passing: bool, tags: Iterable[str] = (), failover: bool = False
     ) -> None:
         self._facade = facade
-        self._name = as_text("the service's name", name)
-        self._watches = instance_watches(self._name, failover)
-        self._failover = failover
-        self._tags = as_texts("tags", tags)
-        self._passing = passing
+        self._lookup = _read_lookup(name, passing, tags, failover)
+        self._watches = self._lookup.watches
         self._index = 0
         self._seen: list[tuple[str, str, Service, CheckStatus]] | None = None
 
@@ -114,7 +130,7 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
             await catalog.wait_any(self._watches, self._index)
             index = max(map(catalog.index, self._watches))  # the catalog may change during the lookup
             try:
-                instances = await list_instances(self._facade, self._name, self._passing, self._tags, self._failover)
+                instances = await _look_up(self._facade, self._lookup)
             except CatalogUnavailable:
                 if not catalog.sync.is_readable:
                     raise StopAsyncIteration from None

@@ -4,8 +4,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NoReturn
 
+from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.members import MemberView
 from shoal.node.arguments import as_text
+from shoal.protocol.address import format_host_port
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.member import Member as MemberEntry
 from shoal.protocol.ulid import ULID_SIZE, format_ulid
@@ -70,6 +72,23 @@ def convert_member(view: MemberView) -> Member:
         datacenter=view.datacenter,
         since=view.since,
         is_local=view.is_local,
+    )
+
+
+def describe_external(node: CatalogNode, region: str) -> Member:
+    """Return the stand-in for an external node. Its port is 0, and its tags are the node's metadata."""
+    return Member(
+        id=node.member_id,
+        name=node.name,
+        address=format_host_port(node.address.host, 0),
+        status=Status.ALIVE,
+        tags=FrozenTags(node.meta),
+        incarnation=0,
+        begun=0,
+        region=region,
+        datacenter=node.datacenter,
+        since=0.0,
+        is_local=False,
     )
 
 

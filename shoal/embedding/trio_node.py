@@ -317,13 +317,13 @@ class Node(BaseNode):
     async def instances(
         self, service: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> list[Instance]:
-        """Return the instances of a service on live members.
+        """Return the instances of a service on live members and external nodes.
 
         Right after a start this waits for the first catalog sync. If no member responds, then after 30 seconds at most
         it returns the instances that this node knows.
 
         Args:
-            service: The service's name.
+            service: The service's name. As in DNS, names and tags ignore case.
             tags: Keep only the instances that have all of these service tags.
             passing: Keep only those whose checks all pass. Use this to choose where to send requests.
             failover: Keep only the instances that are not critical and are in this node's datacenter, or else in the

@@ -6,10 +6,10 @@ behind those lookups instead, and only when it has changed. Tests compare the re
 
 from collections.abc import Generator, Mapping
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any, TypeVar
 
-from shoal.api.facade.service_health import read_instances
+from shoal.api.facade.lookup import Lookup, find
+from shoal.api.facade.service_health import HealthFilter
 from shoal.embedding.trio_node import Node
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.simulations.scripting.truth import NONE, Instance, Offers, Reach
@@ -28,7 +28,7 @@ class Answers:
     listed: set[tuple[str, str, str]] = field(default_factory=set)
     """The fields of the instances that it lists as healthy."""
     local_services: set[str] = field(default_factory=set)
-    """The services with such an instance in its own datacenter."""
+    """The services with a passing instance in its own datacenter. Every lookup finds them, so none is made."""
     misjudged: set[str] = field(default_factory=set)
     """The machines that it lists as live although it cannot reach them, or the reverse."""
     stale: set[Instance] = field(default_factory=set)
@@ -85,9 +85,8 @@ class Lookups:
 def _fail_over(answers: Answers, service: str) -> None:
     """Look for a service as SERVICE.query.consul does, and record an error or an empty result."""
     facade = answers.node.facade
-    checks_of = partial(facade.catalog.checks_of, service=service)
-    candidates = _finish(read_instances(facade.catalog.instances(service), checks_of))
-    selection = _finish(facade.failover.select(candidates))
+    health = HealthFilter.for_dns(only_passing=answers.node.config.dns_only_passing)
+    selection = _finish(find(facade, Lookup(service, health=health, fails_over=True)))
     if not selection.instances:
         (answers.failing if selection.cut_off_reason else answers.empty).add(service)
 
@@ -112,6 +111,7 @@ def _read_catalog(node: Node) -> Answers:
             continue
         answers.live.add(name)
         critical = {one.value.service_id for one in facts.checks.values() if one.value.status is CheckStatus.CRITICAL}
+        failing = {one.value.service_id for one in facts.checks.values() if one.value.status is not CheckStatus.PASSING}
         has_critical_node_check = "" in critical
         if has_critical_node_check:
             continue
@@ -119,6 +119,6 @@ def _read_catalog(node: Node) -> Answers:
             if key not in critical:
                 service = one.value.name.lower()
                 answers.listed.add((name, service, key))
-                if facts.datacenter == datacenter:
+                if facts.datacenter == datacenter and failing.isdisjoint(("", key)):
                     answers.local_services.add(service)
     return answers

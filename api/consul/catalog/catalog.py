@@ -11,7 +11,7 @@ from shoal.api.consul.answers import (
     ServiceTags,
     Texts,
 )
-from shoal.api.consul.catalog.directory import Directory, node_watches, selection_watches, service_watches
+from shoal.api.consul.catalog.directory import Directory, node_watches, read_lookup, selection_watches, service_watches
 from shoal.api.consul.catalog.listing import Listing, Plan
 from shoal.api.consul.filters import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.consul.handlers import NODE_NAME_MISSING, json_response
@@ -77,7 +77,7 @@ class CatalogRoutes(Handlers):
         path_parameter(name, request, SERVICE_NAME_MISSING)
 
         def build(directory: Directory) -> Steps[JsonList]:
-            instances = yield from directory.instances(name, with_checks=False)
+            instances = yield from directory.instances(read_lookup(name, options), with_checks=False)
             return JsonList((instance_shape(one.node, one.service) for one in instances), options.keep)
 
         key = ("service", name.lower(), tuple(options.query.every("tag")))

@@ -1,18 +1,19 @@
 """Select and order the catalog's entries according to a request's options.
 
 Every Consul server offers a service named `consul`, without checks. In Shoal every member does. It is never registered:
-this module synthesizes it, with the member's gossip port.
+the catalog synthesizes it, with the member's gossip port.
 """
 
 from collections.abc import Callable, Iterator
-from functools import partial
 from itertools import chain
 from operator import itemgetter
 from typing import TypeVar
 
 from shoal.api.consul.query_options import NEAR_SELF, Options
-from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch, own_service
-from shoal.api.facade.service_health import Instance, TagsByService, limit_repeats, read_instances
+from shoal.api.facade import Facade
+from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, own_service
+from shoal.api.facade.lookup import Lookup, filter_offers, find
+from shoal.api.facade.service_health import HealthFilter, Instance, TagsByService, limit_repeats
 from shoal.node.runtime.scheduler import Steps, gather, sort
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -25,11 +26,10 @@ Listed = TypeVar("Listed")
 class Directory:
     """One datacenter of the catalog, as one request sees it."""
 
-    def __init__(self, catalog: CatalogView, options: Options, local_name: str) -> None:
-        """`local_name` is the node that `near=_agent` means."""
-        self._catalog = catalog
+    def __init__(self, facade: Facade, options: Options) -> None:
+        self._facade = facade
+        self._catalog = facade.catalog
         self._options = options
-        self._local_name = local_name
 
     def nodes(self) -> Steps[list[CatalogNode]]:
         """Return the nodes, sorted by distance if requested."""
@@ -53,28 +53,20 @@ class Directory:
             yield
         return tags
 
-    def instances(self, name: str, *, with_checks: bool) -> Steps[list[Instance]]:
-        """Return a service's instances that have all the requested tags, ignoring case."""
-        service = None if name.lower() == OWN_SERVICE else name  # the catalog does not index `consul`
-        checks_of = partial(self._catalog.checks_of, service=service) if with_checks else lambda _: ()
-        instances = yield from read_instances(self._offers(name), checks_of)
-        instances = yield from self._tagged(instances)
+    def instances(self, lookup: Lookup, *, with_checks: bool) -> Steps[list[Instance]]:
+        """Return the instances that a lookup finds on the nodes with the requested metadata."""
+        instances = (yield from find(self._facade, lookup, with_checks=with_checks)).instances
+        if self._options.node_meta:
+            instances = yield from gather(instances, lambda one: self._options.wants(one.node))
         yield from limit_repeats([one.node_checks for one in instances])
         return (yield from self._ordered(instances, lambda one: one.node))
 
-    def node_instances(self, name: str, id: MemberId) -> Steps[list[Instance]]:
+    def node_instances(self, lookup: Lookup, id: MemberId) -> Steps[list[Instance]]:
         """Like `instances`, for one node and with all its checks."""
-        offer = self._catalog.offer(name, id)
+        offer = self._catalog.offer(lookup.service, id)
         if offer is None or not self._options.wants(offer[0]):
             return []
-        instances = yield from read_instances([offer], partial(self._catalog.checks_of, service=name))
-        return (yield from self._tagged(instances))
-
-    def _tagged(self, instances: list[Instance]) -> Steps[list[Instance]]:
-        wanted = {tag.lower() for tag in self._options.query.every("tag")}
-        if not wanted:
-            return instances
-        return (yield from gather(instances, lambda one: wanted <= set(map(str.lower, one.service.value.tags))))
+        return (yield from filter_offers(self._catalog, lookup, [offer]))
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, ignoring case and the `node-meta` option."""
@@ -107,25 +99,24 @@ class Directory:
             yield
         return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(found, itemgetter(0)))))
 
-    def _offers(self, name: str) -> Iterator[Offer]:
-        """Yield the nodes of a service. Unselected ones come without instances, so that each still ends a step."""
-        wants = self._options.wants
-        if name.lower() == OWN_SERVICE:
-            for node in self._catalog.nodes():
-                yield node, (own_service(node),) if wants(node) and not node.is_external else ()
-        for node, services in self._catalog.instances(name):
-            yield node, services if wants(node) else ()
-
     def _ordered(self, items: list[Listed], node_of: Callable[[Listed], CatalogNode]) -> Steps[list[Listed]]:
         """Sort by distance if `near` names a node with a coordinate. Nodes without one come last."""
         near = self._options.near
-        source = (self._local_name, self._catalog.datacenter) if near == NEAR_SELF else (near, self._options.datacenter)
+        source = (near, self._options.datacenter)
+        if near == NEAR_SELF:
+            source = (self._facade.members.local().name, self._catalog.datacenter)
         measure = self._catalog.distance_from(*source) if near else None
         return items if measure is None else (yield from sort(items, lambda item: measure(node_of(item))))
 
 
+def read_lookup(name: str, options: Options, *, only_passing: bool = False) -> Lookup:
+    """Return the lookup that a request for a service's instances makes."""
+    health = HealthFilter.for_listing(only_passing=only_passing)
+    return Lookup(name, frozenset(options.query.every("tag")), health, options.datacenter)
+
+
 def service_watches(name: str) -> tuple[TopicWatch, ...]:
-    """Return the watches for a service. The `consul` service changes with the list of nodes."""
+    """Return the watches for a service without its checks. The `consul` service changes with the list of nodes."""
     own = (TopicWatch("nodes"),) if name.lower() == OWN_SERVICE else ()
     return (*own, TopicWatch("service", name))
 

@@ -4,17 +4,16 @@ from collections.abc import Iterable
 from typing import Final
 
 from shoal.api.consul.answers import Checks, HealthEntries
-from shoal.api.consul.catalog.directory import Directory, node_watches, selection_watches, service_watches
-from shoal.api.consul.catalog.instance_cache import InstanceCache, Shapes
+from shoal.api.consul.catalog.directory import Directory, node_watches, read_lookup, selection_watches
+from shoal.api.consul.catalog.instance_cache import InstanceCache
 from shoal.api.consul.catalog.listing import Listing, Plan
 from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.handlers import NODE_NAME_MISSING
 from shoal.api.consul.query_options import Options, read_options
 from shoal.api.consul.request import path_parameter
-from shoal.api.consul.serialize import check_shape, entry_shapes
+from shoal.api.consul.serialize import check_shape
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import TopicWatch, redact_checks
-from shoal.api.facade.service_health import Instance
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList
@@ -22,10 +21,9 @@ from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.openapi.parameters import CACHED, LISTING, PASSING, PEER, SERVICE_TAG
-from shoal.node.runtime.scheduler import Steps, gather
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.listed import ListedCheck
-from shoal.protocol.catalog.registration import OWN_SERVICE, SERVICE_NAME_MISSING
+from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 
 ANY_STATE: Final = "any"
 
@@ -87,20 +85,13 @@ class HealthRoutes(Handlers):
         options = read_options(self._facade.catalog, ENTRY, request.query())
         is_passing = options.query.switch("passing", "Invalid value for ?passing")
         path_parameter(name, request, SERVICE_NAME_MISSING)
-
+        lookup = read_lookup(name, options, only_passing=is_passing)
         is_peered = bool(options.query.first("peer"))  # Shoal has no peered clusters, so the result is empty
-
-        def serialize(instances: list[Instance]) -> Steps[Shapes]:
-            if is_passing:
-                instances = yield from gather(instances, lambda one: one.status is CheckStatus.PASSING)
-            return entry_shapes(instances, request.is_redacted)
 
         def build(directory: Directory) -> JsonList | Steps[JsonList]:
             if is_peered:
                 return JsonList(())
-            return self._instances.build(directory, name, options, serialize, (key, request.is_redacted))
+            return self._instances.build(directory, lookup, options, is_redacted=request.is_redacted)
 
-        key = ("health service", name.lower(), tuple(options.query.every("tag")), is_passing, is_peered)
-        # every node offers `consul`, so it depends on every node's checks
-        watches = (*service_watches(name), *((TopicWatch("checks"),) if name.lower() == OWN_SERVICE else ()))
-        return Listing(watches, key, build, [], may_be_cached=True, shows_checks=True), options
+        key = ("health service", name.lower(), lookup.tags, is_passing, is_peered)
+        return Listing(lookup.watches, key, build, [], may_be_cached=True, shows_checks=True), options

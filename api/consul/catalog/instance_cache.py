@@ -1,15 +1,16 @@
 """Caches the encoded instances of a service by node, so that a change rebuilds only the entries of its own node."""
 
-from collections.abc import Callable, Hashable, Iterable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from shoal.api.consul.catalog.directory import Directory
 from shoal.api.consul.query_options import Options
+from shoal.api.consul.serialize import entry_shapes
 from shoal.api.facade import service_health
 from shoal.api.facade.catalog import CatalogView
-from shoal.api.facade.service_health import Instance
+from shoal.api.facade.lookup import Lookup
 from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, Keep, encode_json
 from shoal.node.runtime.scheduler import Steps
@@ -18,9 +19,6 @@ from shoal.protocol.ulid import MemberId
 
 NODE_OVERHEAD: Final = 256
 """Bytes charged for each cached node, even if none of its instances was selected."""
-
-Shapes = Iterable[Mapping[str, Any]]
-Serialize = Callable[[list[Instance]], Steps[Shapes]]
 
 
 class _Fragment(NamedTuple):
@@ -40,36 +38,34 @@ class InstanceCache:
         self._catalog = catalog
         self._cache: ResponseCache[dict[MemberId, _Fragment]] = ResponseCache()
 
-    def build(
-        self, directory: Directory, name: str, options: Options, serialize: Serialize, key: Hashable
-    ) -> Steps[JsonList]:
-        """List a service. `key` must identify the service, the requested tags and what `serialize` does."""
+    def build(self, directory: Directory, lookup: Lookup, options: Options, *, is_redacted: bool) -> Steps[JsonList]:
+        """List the instances that a lookup finds."""
         # Distances change without a new version, and the catalog does not index `consul`.
-        if not options.near and name.lower() != OWN_SERVICE:
-            entries = yield from self._build_by_node(directory, name, options, serialize, key)
+        if not options.near and lookup.service.lower() != OWN_SERVICE:
+            entries = yield from self._build_by_node(directory, lookup, options, is_redacted)
             if entries is not None:
                 return JsonList(entries)
-        instances = yield from directory.instances(name, with_checks=True)
-        return JsonList((yield from serialize(instances)), options.keep)
+        instances = yield from directory.instances(lookup, with_checks=True)
+        return JsonList(entry_shapes(instances, is_redacted), options.keep)
 
     def _build_by_node(
-        self, directory: Directory, name: str, options: Options, serialize: Serialize, key: Hashable
+        self, directory: Directory, lookup: Lookup, options: Options, is_redacted: bool
     ) -> Steps[list[msgspec.Raw] | None]:
         """Return the entries, or None beyond `REPEATED_MAX`, where those of one node depend on all the others."""
-        key = (key, options.datacenter, options.node_meta, options.filter_text)
+        key = (lookup, is_redacted, options.node_meta, options.filter_text)
         previous = self._cache.find(key, None) or {}
         fragments = {}
         entries = []
         size = len(options.filter_text)
         repeated_count = 0
-        for id, version in self._catalog.node_versions(name):
+        for id, version in self._catalog.node_versions(lookup.service):
             fragment = previous.get(id)
             if fragment is None or fragment.version != version:
-                instances = yield from directory.node_instances(name, id)
+                instances = yield from directory.node_instances(lookup, id)
                 count = sum(len(one.node_checks.of_node) for one in instances)
                 if repeated_count + count > service_health.REPEATED_MAX:
                     return None
-                encoded = yield from _encode((yield from serialize(instances)), options.keep)
+                encoded = yield from _encode(entry_shapes(instances, is_redacted), options.keep)
                 fragment = _Fragment(version, encoded, NODE_OVERHEAD + sum(map(len, encoded)), count)
             fragments[id] = fragment
             entries += fragment.entries
@@ -80,7 +76,7 @@ class InstanceCache:
         return entries if repeated_count <= service_health.REPEATED_MAX else None
 
 
-def _encode(shapes: Shapes, keep: Keep | None) -> Steps[list[msgspec.Raw]]:
+def _encode(shapes: Iterable[Mapping[str, Any]], keep: Keep | None) -> Steps[list[msgspec.Raw]]:
     encoded = []
     for shape in shapes:
         if keep is None or keep(shape):

@@ -205,7 +205,7 @@ class Lister(Handlers):
         return content
 
     def _build(self, listing: Listing, options: Options, index: int) -> Steps[Content]:
-        directory = Directory(self._facade.catalog, options, self._facade.members.local().name)
+        directory = Directory(self._facade, options)
         return (yield from Content.of(listing.build(directory), index, options.is_pretty))
 
     def _known_leader(self, datacenter: str) -> str:

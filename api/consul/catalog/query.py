@@ -3,7 +3,6 @@
 As in Consul, the request never blocks and the instances are shuffled, so responses are not cached.
 """
 
-from functools import partial
 from random import shuffle
 from typing import Final
 
@@ -14,7 +13,8 @@ from shoal.api.consul.query_options import NEAR_SELF, Options, read_block_option
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import entry_shapes
 from shoal.api.facade.failover import Selection
-from shoal.api.facade.service_health import Instance, limit_repeats, read_instances
+from shoal.api.facade.lookup import Lookup, find
+from shoal.api.facade.service_health import Instance, limit_repeats
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_certainty, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
@@ -79,11 +79,9 @@ class QueryRoutes(Handlers):
         return (yield from self._write(request, name, options, selection, ordered[:limit]))
 
     def _select(self, request: Request, name: str, origin: str) -> Steps[Selection]:
-        catalog = self._facade.catalog
-        instances = yield from read_instances(catalog.offers(name), partial(catalog.checks_of, service=name))
-        selection = yield from self._facade.failover.select(instances, origin)
+        selection = yield from find(self._facade, Lookup(name, datacenter=origin, fails_over=True))
         if not selection.instances:
-            require_certainty(request, selection.cut_off_reason)
+            require_certainty(request, self._facade.catalog, selection.cut_off_reason)
         return selection
 
     def _ordered(self, request: Request, instances: list[Instance], near: str | None) -> Steps[list[Instance]]:

@@ -5,7 +5,7 @@ finding and does not get another one.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from shoal.api.facade.status.finding import Finding, Kind, list_names
@@ -53,14 +53,26 @@ def describe_service(health: ServiceHealth, key: ServiceKey) -> str:
             return f"{subject} is lost: {tally.loss.node} deregistered its last instance, whose check stayed critical."
         return f"{subject} is lost: its last instance was on {tally.loss.node}, whose program ended with an error."
     if tally.failing_on:
-        return f"{subject} has {_describe_share(tally)}: see its checks on {list_names(tally.failing_on)}."
+        advice = f"see its checks on {list_names(tally.failing_on)}"
+        return f"{subject} has {_describe_share(tally)}: {advice}.{_explain_warnings(health, [key])}"
     if tally.state == "unknown":
         return f"{subject} may be down, but this node cannot reach its hosts."
-    return f"{subject} has {_describe_share(tally)}."
+    return f"{subject} has {_describe_share(tally)}.{_explain_warnings(health, [key])}"
+
+
+def _explain_warnings(health: ServiceHealth, keys: Iterable[ServiceKey]) -> str:
+    """Return a further sentence about those services whose best instances have a warning, if there are any."""
+    tallies = {_name(health, key): health.tallies[key] for key in keys}
+    warned = {name: tally for name, tally in tallies.items() if tally.warning and not tally.passing}
+    if not warned:
+        return ""
+    if any(tally.usable for tally in warned.values()):
+        return f" Lookups of {list_names(warned)} with `?passing` are empty."
+    return f" DNS does not resolve {list_names(warned)}, because `dns_only_passing` omits instances with a warning."
 
 
 def _describe_share(tally: Tally) -> str:
-    if tally.critical == tally.total:
+    if not tally.usable:
         return "no passing instance"
     if tally.missing_tags:
         return f"no passing instance for the tag{'s' * (len(tally.missing_tags) > 1)} {list_names(tally.missing_tags)}"
@@ -84,6 +96,7 @@ def add_consequences(health: ServiceHealth, finding: Finding) -> Finding:
     for state in ("down", "unknown", "degraded"):
         if state in by_state:
             summary += f" Services {state}: {list_names(by_state[state])}."
+    summary += _explain_warnings(health, affected)
     is_critical = finding.is_critical or "down" in by_state or "unknown" in by_state
     names = {key.service for key in affected}
     return replace(finding, summary=summary, services=tuple(sorted(names)), is_critical=is_critical)

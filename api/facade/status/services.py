@@ -9,10 +9,12 @@ The agent's own metrics service does not count on a failing node, because it wou
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from shoal.api.facade.catalog import CatalogNode, CatalogView
-from shoal.api.facade.service_health import Instance, read_instances
+from shoal.api.facade.service_health import HealthFilter, Instance, read_instances
+from shoal.api.facade.status.roles import count_standby, tags_of
 from shoal.api.facade.status.tally import STATES_BEST_FIRST, ServiceKey, ServiceState, Tally
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
@@ -60,13 +62,17 @@ class ServiceHealth:
         """The nodes on which a node check is failing, by the check's name."""
         self.affected: defaultdict[str, set[ServiceKey]] = defaultdict(set)
         """The services on each node that is failing as a whole."""
-        self._by_datacenter: defaultdict[str, defaultdict[str, Tally]] = defaultdict(lambda: defaultdict(Tally))
+        self._health = HealthFilter.USABLE
+        self._by_datacenter: defaultdict[str, defaultdict[str, Tally]] = defaultdict(
+            lambda: defaultdict(partial(Tally, self._health))
+        )
         self._providers: set[str] = set()
         """The nodes that have instances in the catalog."""
         self._required_tags: defaultdict[ServiceKey, set[str]] = defaultdict(set)
 
     def read(self, node: Node, catalog: CatalogView, includes: Callable[[str], bool] = lambda _: True) -> Steps[None]:
         """Count the instances in the datacenters that `includes` selects by their lowercase names."""
+        self._health = HealthFilter.for_dns(only_passing=node.config.dns_only_passing)
         for listed in catalog.nodes():
             if includes(listed.datacenter.lower()):
                 yield from self._read_node(catalog, listed)
@@ -201,26 +207,14 @@ class ServiceHealth:
         by_node: defaultdict[str, list[Instance]] = defaultdict(list)
         missing = set(required)
         for instance in instances:
-            if instance.status is not CheckStatus.CRITICAL:
-                missing -= _tags_of(instance)
+            if instance.status in self._health.value:
+                missing -= tags_of(instance)
             if not instance.node_checks.maintenance(instance.service.value):
                 by_node[instance.node.label].append(instance)
             yield
         tally.missing_tags = tuple(sorted(missing))
         for name in sorted(tally.failing_on):
-            if key not in self.affected.get(name, ()) and (standby := _count_standby(by_node[name], required)):
+            if key not in self.affected.get(name, ()) and (standby := count_standby(by_node[name], required)):
                 tally.standby += standby
                 tally.failing_on.remove(name)
             yield
-
-
-def _count_standby(instances: Sequence[Instance], required: set[str]) -> int:
-    """Count a node's critical instances if it passes in another role, or if its only instance waits for a role."""
-    statuses = Counter(instance.status for instance in instances)
-    is_candidate = len(instances) == 1 and not required.isdisjoint(_tags_of(instances[0]))
-    is_healthy = (is_candidate or statuses[CheckStatus.PASSING]) and not statuses[CheckStatus.WARNING]
-    return statuses[CheckStatus.CRITICAL] if is_healthy else 0
-
-
-def _tags_of(instance: Instance) -> set[str]:
-    return {tag.lower() for tag in instance.service.value.tags}

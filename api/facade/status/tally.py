@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
+from shoal.api.facade.service_health import HealthFilter
 from shoal.protocol.catalog.loss import Loss
 
 ServiceState = Literal["passing", "degraded", "down", "unknown", "maintenance"]
@@ -20,6 +21,8 @@ class ServiceKey(NamedTuple):
 class Tally:
     """Instances in maintenance count only toward `in_maintenance`. A lost service has one critical instance."""
 
+    health: HealthFilter = HealthFilter.USABLE
+    """Which instances clients can use."""
     passing: int = 0
     warning: int = 0
     critical: int = 0
@@ -42,11 +45,16 @@ class Tally:
         return self.passing + self.warning + self.critical
 
     @property
+    def usable(self) -> int:
+        """The number of instances that get traffic."""
+        return self.passing if self.health is HealthFilter.PASSING else self.passing + self.warning
+
+    @property
     def state(self) -> ServiceState:
-        """The verdict. An instance with a warning still gets traffic, so its service is not down."""
+        """The verdict."""
         total = self.total
         if not total:
             return "maintenance"
-        if self.critical == total or self.missing_tags:
+        if not self.usable or self.missing_tags:
             return "unknown" if self.is_in_doubt else "down"
         return "passing" if self.passing + self.standby == total else "degraded"

@@ -1,0 +1,108 @@
+"""Decides which instances a lookup returns, for DNS, HTTP, embedding programs and the simulator.
+
+A lookup first filters the instances, and then chooses the datacenter. A front end parses a request into a `Lookup`, and
+renders the result. It may drop what it cannot show, but only afterwards, so that all clients use the same datacenter.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import partial
+
+from shoal.api.facade.catalog import CatalogNode, CatalogView, Offer, TopicWatch
+from shoal.api.facade.facade import Facade
+from shoal.api.facade.failover import FAILOVER_WATCHES, Selection
+from shoal.api.facade.service_health import HealthFilter, Instance, read_instances
+from shoal.node.runtime.scheduler import Steps, gather
+from shoal.protocol.catalog.registration import OWN_SERVICE
+
+
+@dataclass(frozen=True, slots=True)
+class Lookup:
+    """What a client asks for. Names and tags ignore case."""
+
+    service: str
+    tags: frozenset[str] = frozenset()
+    """An instance must have all of them."""
+    health: HealthFilter = HealthFilter.ANY
+    datacenter: str = ""
+    """The only datacenter, or empty for all. With `fails_over`, the first to try, or empty for this node's."""
+    fails_over: bool = False
+    """Whether to return the usable instances of the first datacenter that has any."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "tags", frozenset(map(str.lower, self.tags)))
+        object.__setattr__(self, "datacenter", self.datacenter.lower())
+
+    @property
+    def watches(self) -> tuple[TopicWatch, ...]:
+        """What the result depends on."""
+        return (*self.candidate_watches, *(FAILOVER_WATCHES if self.fails_over else ()))
+
+    @property
+    def candidate_watches(self) -> tuple[TopicWatch, ...]:
+        """What the result depends on, apart from the choice of datacenter."""
+        own = TopicWatch("service", self.service)
+        is_offered_by_all = self.service.lower() == OWN_SERVICE
+        return (TopicWatch("nodes"), own, TopicWatch("checks")) if is_offered_by_all else (own,)
+
+    def covers(self, node: CatalogNode) -> bool:
+        """Return whether a node's instances are candidates."""
+        return self.fails_over or not self.datacenter or node.datacenter.lower() == self.datacenter
+
+    def has_tags(self, instance: Instance) -> bool:
+        """Return whether an instance has all the tags."""
+        return self.tags.issubset(map(str.lower, instance.service.value.tags))
+
+
+def find(facade: Facade, lookup: Lookup, *, with_checks: bool = True) -> Steps[Selection]:
+    """Return the instances that a lookup selects, in the order of their nodes' names.
+
+    Args:
+        with_checks: If false, all instances count as passing, which saves time for a result that shows no health.
+    """
+    catalog = facade.catalog
+    candidates = yield from filter_offers(catalog, lookup, catalog.offers(lookup.service), with_checks=with_checks)
+    if lookup.fails_over:
+        return (yield from facade.failover.select(candidates, lookup.datacenter))
+    return Selection(candidates, lookup.datacenter, 0, cut_off_reason(facade, lookup))
+
+
+def filter_offers(
+    catalog: CatalogView, lookup: Lookup, offers: Iterable[Offer], *, with_checks: bool = True
+) -> Steps[list[Instance]]:
+    """Apply a lookup's filters to some nodes. This is the first half of `find`, for a cache that works node by node."""
+    checks_of = partial(catalog.checks_of, service=lookup.service) if with_checks else lambda _: ()
+    covered = ((node, services if lookup.covers(node) else ()) for node, services in offers)
+    instances = yield from read_instances(covered, checks_of)
+    if lookup.tags:
+        instances = yield from gather(instances, lookup.has_tags)
+    if lookup.health is not HealthFilter.ANY:
+        statuses = lookup.health.value
+        instances = yield from gather(instances, lambda one: one.status in statuses)
+    return instances
+
+
+def cut_off_reason(facade: Facade, lookup: Lookup) -> str:
+    """Return why an empty result cannot be trusted, or an empty string if it can."""
+    if lookup.fails_over:
+        return facade.failover.cut_off_reason(lookup.datacenter)
+    sync = facade.catalog.sync
+    return sync.cut_off_reason_in(lookup.datacenter) if lookup.datacenter else sync.cut_off_reason
+
+
+def as_registered(lookup: Lookup, instances: list[Instance]) -> Steps[list[Instance]]:
+    """Narrow a result for Shoal's own APIs, which list only registered services and can tell `db` from `DB`.
+
+    A datacenter loses the instances with another spelling only if it has some with the requested one.
+    """
+    if lookup.service.lower() == OWN_SERVICE:
+        return []
+
+    def is_exact(instance: Instance) -> bool:
+        return instance.service.value.name == lookup.service
+
+    exact = yield from gather(instances, is_exact)
+    if len(exact) == len(instances):
+        return instances
+    datacenters = set((yield from gather(one.node.datacenter.lower() for one in exact)))
+    return (yield from gather(instances, lambda one: is_exact(one) or one.node.datacenter.lower() not in datacenters))

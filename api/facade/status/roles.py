@@ -1,0 +1,41 @@
+"""Tells a critical instance that only lacks a role at the moment from one that has failed.
+
+A database process is typically registered once for each role, such as primary and replica, and only the check of its
+present role passes. The dashboard repeats this rule for the past, in `past_service.js`.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence, Set
+
+from shoal.api.facade.service_health import Instance
+from shoal.protocol.catalog.check import CheckStatus
+
+
+def tags_of(instance: Instance) -> frozenset[str]:
+    """Return an instance's tags in lowercase."""
+    return frozenset(map(str.lower, instance.service.value.tags))
+
+
+def count_standby(instances: Sequence[Instance], required: Set[str]) -> int:
+    """Return the number of critical instances on a node if they are all on standby, and otherwise 0."""
+    statuses = Counter(instance.status for instance in instances)
+    tags = list(map(tags_of, instances))
+    is_candidate = len(instances) == 1 and not required.isdisjoint(tags[0])
+    process_count = _count_processes(tags, required)
+    passes_in_other_roles = process_count is not None and statuses[CheckStatus.PASSING] >= process_count
+    is_healthy = (is_candidate or passes_in_other_roles) and not statuses[CheckStatus.WARNING]
+    return statuses[CheckStatus.CRITICAL] if is_healthy else 0
+
+
+def _count_processes(tags: Sequence[frozenset[str]], required: Set[str]) -> int | None:
+    """Return how often a node has registered each of its roles, or None unless it has several, all equally often."""
+    by_required: defaultdict[frozenset[str], list[frozenset[str]]] = defaultdict(list)
+    for one in tags:
+        by_required[one & required].append(one)
+    # Instances that have tags but share none, such as `sync` and `async`, have different roles too.
+    counts = {1 if _are_disjoint(group) else len(group) for group in by_required.values()}
+    return counts.pop() if len(by_required) > 1 and len(counts) == 1 else None
+
+
+def _are_disjoint(tags: Sequence[frozenset[str]]) -> bool:
+    return all(tags) and sum(map(len, tags)) == len(frozenset().union(*tags))
