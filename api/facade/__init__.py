@@ -6,7 +6,7 @@ raise the exceptions in `errors`. Where a component of the node needs no transla
 Times are Unix seconds and IDs are ULID strings unless stated otherwise. Reports use the types in `api.answers`.
 
 Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
-(with `service_health` and `targets`), `external`, `tokens`, `license`, `events`, `messaging`,
+(with `service_health`), `lookup` (with `failover`), `targets`, `external`, `tokens`, `license`, `events`, `messaging`,
 `status`, `stats`, `metrics` (with `metric_types`), `catalog_metrics` (with `exporters`) and `log`.
 """
 

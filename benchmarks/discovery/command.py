@@ -20,6 +20,7 @@ from shoal.benchmarks.discovery.failover import SCHEDULE, TINY_SCHEDULE, measure
 from shoal.benchmarks.discovery.hosts import running_hosts
 from shoal.benchmarks.discovery.load import Catalog, fill, measure_newcomer, measure_restart
 from shoal.benchmarks.discovery.propagation import WORKLOADS, Plan, measure_propagation
+from shoal.benchmarks.discovery.reads import INTERFACES, measure_reads
 from shoal.benchmarks.discovery.scrape import measure_scrapes
 from shoal.benchmarks.dns.servers import consul_version
 from shoal.benchmarks.figure import Figure, figure, format_figures
@@ -33,7 +34,7 @@ from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.processes.private_network import why_no_network
 
 RELEASE = "0.3.0"
-PARTS = ("changes", "load", "limit", "scrape", "external", "propagation", "failover")
+PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "propagation", "failover")
 ON_SWITCH = {"propagation", "failover"}
 """The parts in which each agent has its own network."""
 PREVIOUS_RELEASE = "0.6.0"
@@ -49,6 +50,9 @@ FULL_CATALOG = Catalog(agent_count=11, instance_count=1_980, checks_per_instance
 TINY_CATALOG = Catalog(agent_count=3, instance_count=20)
 SCRAPED_SERVICE_COUNTS = (20, 2_000)
 """The series follow the number of services, so the same instances are scraped as few services and as many."""
+READ_CATALOGS = {3: Catalog(3, 300, service_count=300), 201: Catalog(3, 1_340, service_count=20)}
+"""By the number of instances of each service."""
+READ_ROUNDS = 9
 
 # Each row is the key of a figure, its label and its unit.
 CHANGE_ROWS = (
@@ -83,6 +87,12 @@ SCRAPE_ROWS = tuple(
         ("smallest size", "size of that response", "kB"),
     )
 )
+READ_ROWS = tuple(
+    (f"{count} instances {key} {kind}", f"{label}, {count} instances: {when}", "µs")
+    for count in READ_CATALOGS
+    for key, label in INTERFACES.items()
+    for kind, when in (("first", "after a change"), ("again", "repeated"))
+)
 PROPAGATION_ROWS = (
     ("lone", "A lone status change (median)", "s"),
     ("steady", "One among ten a second (median)", "s"),
@@ -105,8 +115,9 @@ TARGET_RATIOS = {
     "lone": 1.0, "steady": 1.5, "burst": 3.0, "rack": 1.0, "deploy": 1.5, "deploy cpu": 1.5,
     "register": 2.5, "register cpu": 2.5, "change cpu": 1.2, "watch": 2.5,
     "restart": 0.35, "newcomer": 0.35, "newcomer cpu": 0.35,
+    **{key: 1.1 for key, _, _ in READ_ROWS},
 }  # fmt: skip
-"""Upper bounds, as multiples of Consul's figure for the changes, and of the release's for the load."""
+"""Upper bounds, as multiples of Consul's figure for the changes, and of the release's for the rest."""
 
 
 @click.command("discovery")
@@ -134,7 +145,8 @@ def command(
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
-    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, beside 0.6.0.
+    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, and `reads` looks up services
+    through DNS and HTTP, both beside 0.6.0.
 
     `propagation` times changes until other hosts have them, beside Consul and the releases since 0.4.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
@@ -216,6 +228,9 @@ def _measure_catalogs(directory: Path, parts: set[str], *, is_alone: bool, is_ti
         trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
         samples = _measure_scrapes(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
         yield from _summarize(samples, SCRAPE_ROWS, PREVIOUS_RELEASE)
+    if "reads" in parts:
+        trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+        yield from _summarize(_measure_reads(directory, trees, is_tiny=is_tiny), READ_ROWS, PREVIOUS_RELEASE)
 
 
 def _unpack_trees(versions: Sequence[str], directory: Path) -> dict[str, Path]:
@@ -290,6 +305,16 @@ def _measure_scrapes(directory: Path, trees: Mapping[str, Path], catalog: Catalo
             with open_shoal(directory / f"scrape-{count}-{name}", tree) as shoal:
                 fill(shoal, replace(catalog, service_count=count))
                 samples[name] |= {f"{count} services {key}": one for key, one in measure_scrapes(shoal).items()}
+    return samples
+
+
+def _measure_reads(directory: Path, trees: Mapping[str, Path], *, is_tiny: bool) -> dict[str, Samples]:
+    samples: dict[str, Samples] = {name: {} for name in trees}
+    for count, catalog in ({3: TINY_CATALOG} if is_tiny else READ_CATALOGS).items():
+        Progress("discovery").report(f"reading services with {count} instances")
+        measured = measure_reads(directory / f"reads-{count}", trees, catalog, 1 if is_tiny else READ_ROUNDS)
+        for name, own in measured.items():
+            samples[name] |= {f"{count} instances {key}": values for key, values in own.items()}
     return samples
 
 

@@ -44,8 +44,12 @@ class Catalog:
         return self.agent_count * self.instance_count * self.checks_per_instance
 
 
-def fill(shoal: ShoalAgents, catalog: Catalog) -> list[Agent]:
-    """Start a cluster whose agents define their instances in a file, and wait until it has converged."""
+def fill(shoal: ShoalAgents, catalog: Catalog, first_options: Sequence[str] = ()) -> list[Agent]:
+    """Start a cluster whose agents define their instances in a file, and wait until it has converged.
+
+    Args:
+        first_options: Further options for the first agent.
+    """
     definitions = shoal.cluster.directory / "conf.d"
     definitions.mkdir()
     instances = [
@@ -54,8 +58,8 @@ def fill(shoal: ShoalAgents, catalog: Catalog) -> list[Agent]:
     ]
     for start in range(0, len(instances), 500):  # a definition file is limited in size
         (definitions / f"{start}.json").write_text(json.dumps({"services": instances[start : start + 500]}))
-    for _ in range(catalog.agent_count):
-        shoal.make("--config-dir", str(definitions))
+    for number in range(catalog.agent_count):
+        shoal.make("--config-dir", str(definitions), *(() if number else first_options))
     agents = shoal.start()
     wait_until_quiet(agents)
     for agent in agents:

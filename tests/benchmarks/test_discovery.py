@@ -3,7 +3,9 @@
 import pytest
 
 from shoal.benchmarks.compare.network import why_no_switch
-from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS
+from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS, TINY_CATALOG
+from shoal.benchmarks.discovery.reads import INTERFACES, measure_reads
+from shoal.benchmarks.release import trees_with_release
 from shoal.benchmarks.report.pages import render_blocks
 from shoal.benchmarks.report.parts import PARTS
 from shoal.benchmarks.report.results import read_results
@@ -29,6 +31,13 @@ def test_scrape_measures_the_previous_release_too():
     readings = PARTS["scrape"].measure(this_machine(), is_tiny=True).readings
     assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.6.0") for key, _, _ in SCRAPE_ROWS}
     assert readings["shoal: 20 services largest size"].median > readings["shoal: 20 services smallest size"].median
+
+
+def test_reads_cover_every_interface_of_both_trees(tmp_path):
+    trees = trees_with_release("0.6.0", tmp_path)
+    samples = measure_reads(tmp_path / "reads", trees, TINY_CATALOG, 1)
+    expected = {f"{interface} {kind}" for interface in INTERFACES for kind in ("first", "again")}
+    assert {name: set(own) for name, own in samples.items()} == dict.fromkeys(trees, expected)
 
 
 def test_propagation_measures_every_row_of_both_products():

@@ -1,7 +1,12 @@
 // A service in one datacenter at some moment in the past. The node judges only the present, so this repeats its rules
-// (api/facade/status/tally.py and services.py) for the timeline.
+// (tally.py, services.py and roles.py in api/facade/status/) for the timeline.
 
 const hasTag = ({ tags }, wanted) => tags?.some((tag) => tag.toLowerCase() === wanted);
+
+const areDisjoint = (instances) => {
+  const tags = instances.flatMap((one) => [...new Set(one.tags?.map((tag) => tag.toLowerCase()))]);
+  return instances.every((one) => one.tags?.length) && new Set(tags).size === tags.length;
+};
 
 export class PastService {
   /** The number of instances in each state. */
@@ -55,7 +60,20 @@ export class PastService {
       if (instance.status !== "maintenance") byNode.set(instance.node, [...byNode.get(instance.node) ?? [], instance]);
     }
     const isCandidate = (all) => all.length === 1 && this.#requiredTags.some((tag) => hasTag(all[0], tag));
-    const failsInEveryRole = (all) => !isCandidate(all) && all.every(({ status }) => status === "critical");
-    return [...byNode.values()].some((all) => all[0].isNodeFailing || failsInEveryRole(all));
+    const hasFailure = (all) => all.some(({ status }) => status === "critical") && !isCandidate(all) && !this.#passesInOtherRoles(all);
+    return [...byNode.values()].some((all) => all[0].isNodeFailing || hasFailure(all));
+  }
+
+  /** A node must have registered several roles equally often, and pass that many times. */
+  #passesInOtherRoles(instances) {
+    const passing = instances.filter(({ status }) => status === "passing").length;
+    if (instances.some(({ tags }) => !tags)) return passing > 0; // the history has no tags
+    const roles = new Map();
+    for (const instance of instances) {
+      const role = this.#requiredTags.filter((tag) => hasTag(instance, tag)).join();
+      roles.set(role, [...roles.get(role) ?? [], instance]);
+    }
+    const counts = new Set([...roles.values()].map((group) => (areDisjoint(group) ? 1 : group.length)));
+    return roles.size > 1 && counts.size === 1 && passing >= Math.max(...counts);
   }
 }

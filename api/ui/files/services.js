@@ -196,7 +196,8 @@ function remarkOn(verdict) {
   if (verdict.lostAt) return lossNotice(verdict);
   if (state === NOT_COUNTED) return hint("Status reports the members instead of their metrics service.");
   const hasInstances = HEALTH.some((status) => counts[status]);
-  if (summary && (state === "unknown" || requiredTags.length || !hasInstances)) return make("div", {}, summary);
+  const hasOnlyWarnings = counts.warning && !counts.passing;
+  if (summary && (state === "unknown" || requiredTags.length || hasOnlyWarnings || !hasInstances)) return make("div", {}, summary);
   if (!requiredTags.length) return null;
   const standby = state === "passing" && counts.critical ? " The critical instances are on standby for another role." : "";
   return hint(`Required tags: ${requiredTags.join(", ")}.${standby}`);

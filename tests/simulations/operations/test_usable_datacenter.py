@@ -155,3 +155,25 @@ async def test_failover_outlasts_the_reaping_of_the_home_site(cluster):
         await machine.lose()
     await trio.sleep(12)
     assert await named_during(client, 20) == {"b"}
+
+
+@pytest.mark.parametrize("down_s", [1, 20])
+@simulated(profile="lan")
+async def test_neighbors_reboot_fails_no_lookup(cluster, down_s):
+    client, neighbor, _ = [await cluster.add(datacenter="a") for _ in range(3)]
+    await offer({"b": [await cluster.add(datacenter="b")]}, "b")
+    await neighbor.node.register("other", 80)
+    await cluster.converge()
+    await neighbor.lose()
+    await trio.sleep(down_s)
+    codes = set()
+
+    async def resolve():
+        codes.add((await client.dig("db.query.consul")).rcode)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(neighbor.start)
+        for _ in range(600):
+            nursery.start_soon(resolve)
+            await trio.sleep(0.005)
+    assert codes == {"NOERROR"}

@@ -122,3 +122,18 @@ def test_misuse_is_explained_and_changes_nothing():
         assert len(sim.machines()) == 2
 
     assert simulate(script, {"a": 1, "b": 1}).faults == ()
+
+
+@pytest.mark.parametrize("only_passing", [False, True])
+def test_warnings_are_an_outage_if_dns_omits_them(only_passing):
+    async def script(sim):
+        node = sim["n1"].node
+        await node.register("web", 80, check={"id": "ttl", "ttl": "1h", "status": "passing"})
+        await trio.sleep(5)
+        await node.heartbeat("web", "warning")
+        await trio.sleep(10)
+        return await count_web(sim["n2"])
+
+    result = simulate(script, dns_only_passing=only_passing)
+    assert result.value == (not only_passing)
+    assert result.outages["web"] == pytest.approx(10 * only_passing, abs=0.3)
