@@ -58,6 +58,10 @@ tests:
       - {series: 'up{job="shoal", cluster="east", instance="c"}', values: '1x45'}
       - {series: 'up{job="shoal", cluster="east", instance="d"}', values: '1x45'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="a", status="left"}', values: '0x45'}
+      - {series: 'shoal_oldest_member_hash{job="shoal", cluster="east", instance="a"}', values: '11x45'}
+      - {series: 'shoal_oldest_member_hash{job="shoal", cluster="east", instance="b"}', values: '11x45'}
+      - {series: 'shoal_oldest_member_hash{job="shoal", cluster="east", instance="c"}', values: '11x4 33x40'}
+      - {series: 'shoal_oldest_member_hash{job="shoal", cluster="east", instance="d"}', values: '11x4 33x40'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="a", status="alive"}', values: '4x4 2x40'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="b", status="alive"}', values: '4x4 2x40'}
       - {series: 'shoal_members{job="shoal", cluster="east", instance="c", status="alive"}', values: '4x4 2x40'}
@@ -73,7 +77,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: shoal, cluster: east, severity: critical}
             exp_annotations:
-              summary: A node sees only 2 members as alive, but Prometheus scrapes more
+              summary: The cluster has split into groups that cannot see each other
               runbook: >-
                 Compare `shoal members` on several nodes. If two groups cannot see each other, check the firewalls and
                 routes between them: the gossip port needs UDP and TCP in both directions. A partition heals by itself

@@ -103,6 +103,7 @@ class Node:
         self.external = components.external
         self.external_placement = components.external_placement
         self.loss_marks = components.loss_marks
+        self.expectations = components.expectations
         self.messaging = components.messaging
         self.presence = components.presence
         self.seeds = components.seeds

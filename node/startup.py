@@ -53,6 +53,7 @@ from shoal.protocol.wire.statement import (
     CAPABILITIES,
     COUNTS_FACTS,
     EXPORTS_CATALOG,
+    IS_EPHEMERAL,
     NAMES_MISSING,
     SCOPES_EXTERNAL_NODES,
     SIGNS_CERTIFICATES,
@@ -287,6 +288,8 @@ def _compose_profile(config: Config, state: State, advertised: Address, license_
     """Return this node's profile, from its configuration and the changes made while it ran."""
     changed_name = state.store.load_display_name()
     capabilities = CAPABILITIES | COUNTS_FACTS | SCOPES_EXTERNAL_NODES | NAMES_MISSING
+    if config.ephemeral:
+        capabilities |= IS_EPHEMERAL
     return Profile(
         id=state.identity.id,
         public_key=state.identity.public_key,

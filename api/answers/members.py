@@ -80,6 +80,8 @@ class MemberAnswer(TypedDict):
     """Null unless the node is in maintenance. Older agents omit it."""
     is_signer: NotRequired[bool]
     """Present and true if the member has the key of the cluster's CA, and issues certificates."""
+    is_ephemeral: NotRequired[bool]
+    """Present and true if the member's failure raises no alert."""
     since: UnixTime
     """`changed_at`, in Unix seconds."""
     first_seen: UnixTime

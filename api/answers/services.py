@@ -59,6 +59,30 @@ class ServicesAnswer(TypedDict):
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
 
+class ExpectationAnswer(TypedDict):
+    """Where a service must have a usable instance. Names are in lowercase."""
+
+    service: str
+    """A name, or a prefix followed by `*`."""
+    where: str
+    """`datacenters` for each of those listed, `anywhere` for at least one, or `never`."""
+    datacenters: Sequence[str]
+    changed_at: Moment
+
+
+class ExpectationsAnswer(TypedDict):
+    """The cluster's expectations, by name."""
+
+    expectations: Sequence[ExpectationAnswer]
+
+
+class ClearedExpectationAnswer(TypedDict):
+    """An expectation that was removed."""
+
+    cleared: str
+    """Its name or prefix."""
+
+
 class InstanceCheckAnswer(TypedDict):
     """A check that applies to an instance."""
 

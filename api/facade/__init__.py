@@ -5,9 +5,10 @@ synchronous, are served from memory and return snapshots. Commands are async, ar
 raise the exceptions in `errors`. Where a component of the node needs no translation, the facade exposes it as it is.
 Times are Unix seconds and IDs are ULID strings unless stated otherwise. Reports use the types in `api.answers`.
 
-Reading order: `facade`, then one module per subject: `members` (with `explain`), `cluster`, `keys`, `peers`, `catalog`
-(with `service_health`), `lookup` (with `failover`), `targets`, `external`, `tokens`, `license`, `events`, `messaging`,
-`status`, `stats`, `metrics` (with `metric_types`), `catalog_metrics` (with `exporters`) and `log`.
+Reading order: `facade`, then one module per subject: `members` (with `explain` and `excuses`), `cluster`, `keys`,
+`peers`, `catalog` (with `service_health`), `lookup` (with `failover`), `targets`, `external`, `tokens`, `license`,
+`events`, `messaging`, `status`, `stats`, `metrics` (with `metric_types`), `catalog_metrics` (with `exporters` and
+`view_metrics`) and `log`.
 """
 
 from shoal.api.facade.facade import Facade

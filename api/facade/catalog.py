@@ -361,6 +361,10 @@ class CatalogView:
         """Return whether a member may only seem failed because this node is cut off."""
         return self.sync.is_unconfirmed(MemberId(parse_ulid(member_id)))
 
+    def is_failed_ephemeral(self, node: CatalogNode) -> bool:
+        """Return whether a node is an ephemeral member that has failed."""
+        return self._catalog.losses.is_failed_ephemeral(MemberId(_parse_id(node.member_id)))
+
     def lists_as_failed(self, id: MemberId) -> bool:
         """Return whether the catalog has a member, as a failed one."""
         return (member := self._node.catalog.nodes.members.get(id)) is not None and member.is_failed

@@ -7,9 +7,11 @@ from functools import cache
 from shoal.api.facade.exporters import choose_exporters, read_candidates
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.metric_types import LargeGauge, Metric, Row, gauge, gauge_by
+from shoal.api.facade.status.reachability import dead_datacenters
 from shoal.api.facade.status.self_check import Subjects
 from shoal.api.facade.status.services import ServiceHealth
-from shoal.api.facade.status.tally import ServiceKey, Tally
+from shoal.api.facade.status.tally import ANYWHERE, ServiceKey, Tally
+from shoal.api.facade.view_metrics import measure_view
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.status import Status
@@ -21,6 +23,8 @@ class CatalogMetrics:
     def __init__(self, node: Node, facade: Subjects) -> None:
         self._node = node
         self._facade = facade
+        self._down_since: dict[ServiceKey, float] = {}
+        """The first scrape of each outage that the latest scrape has found, on the engine's clock."""
 
     def can_judge(self, datacenter: str) -> bool:
         """Return whether this node's view of a datacenter is complete enough to alert on."""
@@ -34,7 +38,7 @@ class CatalogMetrics:
         return health
 
     def measure(self, *, with_services: bool) -> Steps[tuple[Metric | LargeGauge, ...]]:
-        """Collect the metrics of the datacenters that this node exports."""
+        """Collect the metrics of this node's view, and those of the datacenters that it exports."""
         candidates = yield from read_candidates(self._node)
 
         def is_exporter(datacenter: str) -> bool:
@@ -55,21 +59,67 @@ class CatalogMetrics:
         listed = health.datacenters | {member.datacenter.lower() for member in members}
         trusted = set(filter(self.can_judge, listed))  # the node may have been cut off between two steps
         counted = trusted if with_services else set()
-        services = _services(health, counted)
-        return (_failed_members(members, trusted), *_datacenters(members, health, counted), *services)
+        judged = counted | {ANYWHERE} if exports(ANYWHERE) else counted
+        dead = set(dead_datacenters(members))
+        verdicts = yield from self._verdicts(health, judged, dead, is_complete=with_services)
+        return (
+            *(yield from measure_view(self._node)),
+            *_failed_members(members, trusted),
+            *_datacenters(members, health, counted, dead),
+            *verdicts,
+            *_services(health, counted),
+        )
+
+    def _verdicts(
+        self, health: ServiceHealth, judged: set[str], dead: set[str], *, is_complete: bool
+    ) -> Steps[tuple[LargeGauge, ...]]:
+        """Return whether each service is down, and for how long. `is_complete` is false if services were not read."""
+        keys = yield from gather(health.tallies, lambda key: key.datacenter in judged)
+        down = yield from gather(keys, lambda key: health.tallies[key].state == "down")
+        now = self._node.driver.now
+        # After a datacenter's outage, its services get the usual time to start.
+        since = {key: self._down_since.get(key, now) for key in down if key.datacenter not in dead}
+        if is_complete:
+            self._down_since = since
+        return (
+            LargeGauge(
+                "shoal_service_down",
+                "1 if `shoal status` finds the service down, otherwise 0, by service and datacenter. "
+                "The datacenter is empty for a service that is expected anywhere.",
+                ("datacenter", "service"),
+                ((key.datacenter, key.service, int(health.tallies[key].state == "down")) for key in keys),
+            ),
+            LargeGauge(
+                "shoal_service_down_seconds",
+                "How long every scrape has found a service down in a live datacenter, by service and datacenter.",
+                ("datacenter", "service"),
+                ((key.datacenter, key.service, int(now - at)) for key, at in since.items()),
+            ),
+        )
 
 
-def _failed_members(members: list[MemberView], datacenters: set[str]) -> LargeGauge:
-    failed = ((one.datacenter.lower(), one.name) for one in members if one.serf_status is Status.FAILED)
-    return LargeGauge(
-        "shoal_member_failed",
-        "1 for each failure in an exported datacenter, by datacenter and member.",
-        ("datacenter", "member"),
-        ((datacenter, name, 1) for datacenter, name in failed if datacenter in datacenters),
+def _failed_members(members: list[MemberView], datacenters: set[str]) -> tuple[LargeGauge, ...]:
+    failed = [one for one in members if one.serf_status is Status.FAILED and one.datacenter.lower() in datacenters]
+    return (
+        LargeGauge(
+            "shoal_member_failed",
+            "1 for each failure in an exported datacenter, by datacenter and member.",
+            ("datacenter", "member"),
+            ((one.datacenter.lower(), one.name, 1) for one in failed),
+        ),
+        LargeGauge(
+            "shoal_member_excused",
+            "1 for each of those failures that needs no attention, by datacenter, member and reason. "
+            "The reason is `ephemeral` or `maintenance`.",
+            ("datacenter", "member", "reason"),
+            ((one.datacenter.lower(), one.name, one.excuse.value, 1) for one in failed if one.excuse),
+        ),
     )
 
 
-def _datacenters(members: list[MemberView], health: ServiceHealth, datacenters: set[str]) -> tuple[Metric, ...]:
+def _datacenters(
+    members: list[MemberView], health: ServiceHealth, datacenters: set[str], dead: set[str]
+) -> tuple[Metric, ...]:
     live = Counter(member.datacenter.lower() for member in members if member.serf_status is Status.ALIVE)
     return (
         gauge("shoal_exported_datacenters", "Datacenters whose services this response counts.", len(datacenters)),
@@ -78,6 +128,12 @@ def _datacenters(members: list[MemberView], health: ServiceHealth, datacenters: 
             "Members that this exporter sees as alive or suspect, by datacenter.",
             "datacenter",
             {name: live[name] for name in sorted(datacenters)},
+        ),
+        gauge_by(
+            "shoal_datacenter_down",
+            "1 if `shoal status` finds the datacenter down, otherwise 0, by datacenter.",
+            "datacenter",
+            {name: int(name in dead) for name in sorted(datacenters)},
         ),
         gauge_by(
             "shoal_datacenter_failing_node_checks",
@@ -104,15 +160,9 @@ def _services(health: ServiceHealth, datacenters: set[str]) -> tuple[LargeGauge,
         LargeGauge(
             "shoal_service_instances",
             "Instances in the catalog, by service, datacenter and health. Those on failed nodes are critical, "
-            "and a lost service has one critical instance.",
+            "or left out if the node is ephemeral. A lost or missing service has one critical instance.",
             ("datacenter", "health", "service"),
             _instances(tallies()),
-        ),
-        LargeGauge(
-            "shoal_service_down",
-            "1 if `shoal status` finds the service down, otherwise 0, by service and datacenter.",
-            ("datacenter", "service"),
-            ((key.datacenter, key.service, int(tally.state == "down")) for key, tally in tallies()),
         ),
         LargeGauge(
             "shoal_service_failing_nodes",

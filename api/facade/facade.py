@@ -76,6 +76,7 @@ class Facade:
         self.catalog = CatalogView(node)
         self.failover = Failover(node, self.catalog)
         self.external = ExternalNodes(node)
+        self.expectations = node.expectations
         self.tokens = Tokens(node.tokens, node.history, node.cluster_tokens)
         self.join_tokens = node.join_tokens
         self.licensing = Licensing(node)

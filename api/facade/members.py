@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from shoal.api.answers.members import ExplanationAnswer
+from shoal.api.facade.excuses import Excuse, excuse_of
 from shoal.api.facade.explain import explain
 from shoal.node.cluster.tags import RESERVED_TAGS, with_reserved_tags
 from shoal.node.node import Node
@@ -64,6 +65,9 @@ class MemberView:
     """Whether it counts as failed only because it has not responded since this node started."""
     is_signer: bool = False
     """Whether it has the key of the cluster's CA, and issues certificates."""
+    is_ephemeral: bool = False
+    excuse: Excuse | None = None
+    """Set if it has failed, and that needs no attention."""
 
     @property
     def all_tags(self) -> Mapping[str, str]:
@@ -186,6 +190,8 @@ class Members:
             restarting_until=None if back_by is None else node.unix_time(back_by),
             is_missing=entry.is_gone and not entry.has_verdict,
             is_signer=bool(record.capabilities & SIGNS_CERTIFICATES),
+            is_ephemeral=record.is_ephemeral,
+            excuse=excuse_of(node, member) if entry.serf_status is Status.FAILED else None,
         )
 
 

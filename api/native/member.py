@@ -84,4 +84,6 @@ def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer
     }
     if member.is_signer:
         answer["is_signer"] = True
+    if member.is_ephemeral:
+        answer["is_ephemeral"] = True
     return answer

@@ -9,6 +9,7 @@ from shoal.api.http.quart_app import make_blueprint
 from shoal.api.native.cluster import ClusterRoutes
 from shoal.api.native.diagnostics import DiagnosticRoutes
 from shoal.api.native.event import EventRoutes
+from shoal.api.native.expectation import ExpectationRoutes
 from shoal.api.native.join_token import JoinTokenRoutes
 from shoal.api.native.journal import JournalRoutes
 from shoal.api.native.key import KeyRoutes
@@ -35,6 +36,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
     services = ServiceListRoutes(facade, access)
     messaging = MessagingRoutes(facade, access, counter)
     registrations = RegistrationRoutes(facade, access)
+    expectations = ExpectationRoutes(facade, access)
     lookup = LookupRoutes(facade, access)
     diagnostics = DiagnosticRoutes(facade, access)
     join_tokens = JoinTokenRoutes(facade, access)
@@ -90,6 +92,9 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/nodes", GET_HEAD, services.nodes),
         ("/v1/cluster/nodes/<path:node>", GET_HEAD, services.node),
         ("/v1/cluster/targets", GET_HEAD, TargetRoutes(facade, access).targets),
+        ("/v1/cluster/expectations", GET_HEAD, expectations.list),
+        ("/v1/cluster/expectations/<path:name>", PUT, expectations.put),
+        ("/v1/cluster/expectations/<path:name>", DELETE, expectations.clear),
         ("/v1/cluster/registrations", GET_HEAD, registrations.list),
         ("/v1/cluster/registrations", PUT, registrations.register),
         ("/v1/cluster/registrations/<path:service_id>", DELETE, registrations.deregister),

@@ -165,7 +165,8 @@ def list_services(request: Request, facade: Facade) -> Steps[Fields]:
     services = yield from summarize_services(catalog, by_datacenter=len(datacenters) > 1)
     if not services:
         require_contact(request, catalog)
-    problems = yield from list_problems((yield from facade.catalog_metrics.read_health()))
+    health = yield from facade.catalog_metrics.read_health()
+    problems = yield from list_problems(health, catalog.datacenter.lower())
     return {
         "services": JsonList(services),
         "datacenters": datacenters,

@@ -10,7 +10,7 @@ from shoal.api.facade.moments import format_moment
 from shoal.api.facade.service_health import NodeChecks, TagsByService
 from shoal.api.facade.status.service_findings import describe_service
 from shoal.api.facade.status.services import ServiceHealth
-from shoal.api.facade.status.tally import ServiceKey
+from shoal.api.facade.status.tally import ANYWHERE, ServiceKey
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.node.runtime.scheduler import Steps, gather, sort
 from shoal.protocol.catalog.check import CheckStatus, maintenance_reason
@@ -93,18 +93,28 @@ def summarize_services(catalog: CatalogView, *, by_datacenter: bool) -> Steps[li
     return summaries
 
 
-def list_problems(health: ServiceHealth) -> Steps[list[ServiceProblemAnswer]]:
-    """Return the services that are not passing in some datacenter, as status judges them, sorted by name."""
-    keys = yield from gather(health.tallies, lambda key: health.tallies[key].state not in ("passing", "maintenance"))
-    return (yield from gather(_problem(health, key) for key in (yield from sort(keys))))
+def list_problems(health: ServiceHealth, own_datacenter: str) -> Steps[list[ServiceProblemAnswer]]:
+    """Return the services that are not passing in some datacenter, as status judges them, sorted by name.
+
+    A service that is expected anywhere has its problem in each datacenter that offers it, or else in this node's.
+    """
+    keys = yield from gather(health.tallies, lambda key: health.tallies[key].state in ("degraded", "down", "unknown"))
+    causes = {key: key for key in keys}
+    for cause in [key for key in keys if key.datacenter == ANYWHERE]:
+        del causes[cause]
+        places = (ServiceKey(cause.service, datacenter) for datacenter in health.datacenters)
+        offering = [key for key in places if key in health.tallies]
+        causes |= dict.fromkeys(offering or [ServiceKey(cause.service, own_datacenter)], cause)
+        yield
+    return (yield from gather(_problem(health, key, causes[key]) for key in (yield from sort(list(causes)))))
 
 
-def _problem(health: ServiceHealth, key: ServiceKey) -> ServiceProblemAnswer:
-    tally = health.tallies[key]
+def _problem(health: ServiceHealth, key: ServiceKey, cause: ServiceKey) -> ServiceProblemAnswer:
+    tally = health.tallies[cause]
     return {
         "name": key.service,
         "datacenter": key.datacenter,
         "state": tally.state,
-        "summary": describe_service(health, key),
+        "summary": describe_service(health, cause),
         "lost_at": None if tally.loss is None else format_moment(tally.loss.at),
     }

@@ -145,8 +145,8 @@ def command(
     """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
-    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, and `reads` looks up services
-    through DNS and HTTP, both beside 0.6.0.
+    beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, and `reads` looks up
+    services through DNS and HTTP, both beside 0.6.0.
 
     `propagation` times changes until other hosts have them, beside Consul and the releases since 0.4.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.

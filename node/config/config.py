@@ -167,6 +167,7 @@ class Given(TypedDict, total=False):
     rejoin_after_leave: bool
     stay_out: bool
     reap_after: str | float
+    ephemeral: bool
     lha_probe: bool
     lha_suspicion: bool
     buddy: bool
@@ -399,6 +400,10 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "On SIGTERM, announce that this node will be back within this time, up to 10m. Until then, members keep it "
         "alive and list its services. It is at least --restart-grace; 0 announces nothing.")] = 10.0
     """Seconds. An embedded node announces it only in `announce_restart`."""
+    ephemeral: Annotated[bool, Setting(Kind.FLAG,
+        "This host may disappear without notice, as a spot instance does. Its failure raises no alert unless it takes "
+        "a service's last instance or a whole datacenter with it, and it is forgotten after five minutes.")] = False
+    """A temporary node implies it."""
     definitions: Definitions = Definitions()
     """Not a setting. The node registers these at startup and on each reload."""
     handlers: tuple[HandlerSpec, ...] = ()

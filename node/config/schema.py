@@ -73,7 +73,7 @@ GROUPS = {
     "Serve DNS": ("dns", "failover"),
     "Serve Serf's RPC": ("rpc",),
     "Monitor and handle events": ("log", "journal", "offer_metrics", "metrics", "event_handlers"),
-    "Stop and restart": ("leave", "rejoin", "stay_out", "reap", "stop_grace"),
+    "Stop and restart": ("leave", "rejoin", "stay_out", "reap", "stop_grace", "ephemeral"),
     "Tune failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
         "watch_connections", "restart_grace", "host_timeout", "link_timeout",

@@ -16,6 +16,7 @@ from shoal.node.records.store import PlainStore
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.changes import ChangeReporter, OnChange
 from shoal.node.services.decoding import try_decode
+from shoal.node.services.expectations import Expectations
 from shoal.node.services.external_collisions import ExternalCollisions
 from shoal.node.services.external_entries import ExternalEntries
 from shoal.node.services.external_horizons import Horizons
@@ -24,6 +25,7 @@ from shoal.node.services.losses import Losses
 from shoal.node.services.multi_site import MultiSite
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
+from shoal.node.services.topic_index import SERVICES
 from shoal.protocol.catalog.check import CHECK_PREFIX, Check, check_key
 from shoal.protocol.catalog.external import (
     AHEAD_MAX_MS,
@@ -77,11 +79,13 @@ class Catalog:
         self.multi_site = MultiSite()
         self.nodes = NodeList(membership, self.listings, self.external, self._supervisor)
         self.losses = Losses(membership, self.listings)
+        self.expectations = Expectations(partial(self.topics.touch, (SERVICES,)))
         self.records: tuple[PlainStore[Any], ...] = (
             self.external.horizons,
             self.multi_site,
             self.losses.dismissals,
             self.losses.records,
+            self.expectations,
         )
         """The catalog's kinds of records apart from external entries, in the order in which to restore them."""
         self.removals = RemovalQueue()

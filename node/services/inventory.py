@@ -133,9 +133,7 @@ class Inventory:
         wanted = {service.id: service for service in services}
         wanted_check_ids = {check.id for check in checks}
 
-        def is_configured(service_id: str) -> bool:
-            return self._token_id("services", service_id) == CONFIGURED
-
+        is_configured = self.is_configured
         gone = dict.fromkeys(id for id in self.services if is_configured(id) and id not in wanted)
 
         def is_obsolete(check_id: str, local: LocalCheck) -> bool:
@@ -155,6 +153,17 @@ class Inventory:
             id: service for id, service in wanted.items() if self.services.get(id) != service or not is_configured(id)
         }
         edit.services = gone | changed
+        return edit
+
+    def is_configured(self, service_id: str) -> bool:
+        """Return whether a service comes from a configuration file."""
+        return self._token_id("services", service_id) == CONFIGURED
+
+    def plan_reaping(self, service_id: str) -> Edit:
+        """Like `plan_removal`, because a check stayed critical."""
+        edit = self.plan_removal(service_id)
+        edit.is_reaping = True
+        edit.token_id = CONFIGURED if self.is_configured(service_id) else ""
         return edit
 
     def affected_services(self, edit: Edit) -> set[str]:

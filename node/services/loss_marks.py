@@ -22,7 +22,7 @@ from shoal.node.runtime.host import wall_time
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.publisher import Publish, try_publish
 from shoal.node.storage.error import StoreError
-from shoal.node.storage.services import Edit
+from shoal.node.storage.services import CONFIGURED, Edit
 from shoal.node.storage.state import State
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import maintenance_id
@@ -91,12 +91,13 @@ class LossMarks:
                 if self._marks and self._reaped_tags(service.name.lower()) <= required_tags_of(service):
                     self._end_reaping(service.name.lower())
             elif (before := self._own_services.get(id)) is not None:
-                self._handle_removal(before.value, is_reaped=edit.is_reaping)
+                self._handle_removal(before.value, edit)
         self._save()
         if self._losses:
             self._losses.changed.set()
 
-    def _handle_removal(self, instance: Service, *, is_reaped: bool) -> None:
+    def _handle_removal(self, instance: Service, edit: Edit) -> None:
+        is_reaped = edit.is_reaping
         own_id = self._engine.context.own_id
         service = instance.name.lower()
         tags = required_tags_of(instance)
@@ -105,10 +106,25 @@ class LossMarks:
         if not is_reaped:
             self._dismiss(loss for loss in self._local(service) if loss.required_tags <= tags)
         elif maintenance_id(instance.id) not in self._catalog.of(own_id).checks:
-            reaping = Reaping(service, instance.id, unix_ms(), tags | self._reaped_tags(service))
+            tags |= self._reaped_tags(service)
+            reaping = Reaping(service, instance.id, unix_ms(), tags, is_configured=edit.token_id == CONFIGURED)
             self._end_reaping(service)
             self._put(reaping_key(service), reaping.encode())
             try_publish(self._publish, reaping_key(service), reaping.encode())
+
+    def retire_unconfigured(self, defined: Iterable[Service]) -> list[str]:
+        """Retire the reaped services that a file no longer defines, and return their names."""
+        names = {service.name.lower() for service in defined}
+        retired = []
+        for key, (value, _) in self._marks.items():
+            with suppress(MalformedMessage):
+                reaping = Reaping.decode(value) if key.startswith(REAPING_PREFIX) else None
+                if reaping is not None and reaping.is_configured and reaping.service not in names:
+                    retired.append(reaping.service)
+        for service in retired:
+            self._end_reaping(service)
+        self._save()
+        return retired
 
     def _end_reaping(self, service: str) -> None:
         """Delete and dismiss this node's reaping of a service, if it has one."""
@@ -154,8 +170,7 @@ class LossMarks:
         return [loss for loss in losses if loss.datacenter in deserted]
 
     def _stand_ins(self, loss: Loss) -> list[MemberId]:
-        ids = (id for id in self._catalog.shown_ids(loss.service) if self._catalog.datacenter_of(id) == loss.datacenter)
-        return [id for id in ids if self._losses.stands_in(id, loss.service, loss.required_tags)]
+        return list(self._losses.stand_ins(loss))
 
     def retire_member(self, id: MemberId, *, is_pruned: bool) -> None:
         """Dismiss the losses of a member that an operator forces to leave. After an error, that takes a prune."""

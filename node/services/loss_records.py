@@ -12,6 +12,7 @@ from shoal.node.clock import unix_ms
 from shoal.node.records.store import PlainStore
 from shoal.protocol.catalog.loss import DIGEST_SIZE, DISMISSAL_PREFIX, LOSS_RECORD_PREFIX, UNDATED, Loss
 from shoal.protocol.error import MalformedMessage
+from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U63_MAX, expect_int, pack, unpack
 
 LOSSES_MAX: Final = 2_048
@@ -129,6 +130,10 @@ class LossRecords(PlainStore[Loss]):
         """Return the losses that have not expired."""
         oldest_ms = unix_ms() - self._lifetime_ms
         return [loss for loss in self._records.values() if loss.at_ms >= oldest_ms]
+
+    def of_owner(self, owner: MemberId) -> list[Loss]:
+        """Return the losses of one member."""
+        return [loss for loss in self._records.values() if loss.owner == owner]
 
     def discard_dismissed(self, dismissal_key: bytes) -> None:
         """Forget the losses that a dismissal names."""

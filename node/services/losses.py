@@ -5,7 +5,7 @@ member. Whatever ends the loss is likewise recorded as a dismissal, so that a ho
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 import trio
 
@@ -17,10 +17,11 @@ from shoal.node.services.topic_index import SERVICES
 from shoal.node.transport.driver import MembersChanged
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import maintenance_id
-from shoal.protocol.catalog.dns import METRICS_ID
+from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.loss import Loss, Reaping, dismissal_key, reaping_key, required_tags_of
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import Change
 from shoal.protocol.swim.members.coverage import coverage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
@@ -29,7 +30,7 @@ from shoal.protocol.ulid import MemberId
 
 
 class Losses:
-    """Keeps the records in step with the reapings and the members that left on an error."""
+    """Keeps the records in step with the reapings, the leaves on an error, and the failures of ephemeral members."""
 
     def __init__(self, membership: Membership, listings: Listings) -> None:
         self.changed = trio.Event()
@@ -82,6 +83,28 @@ class Losses:
         if self.records:
             self._dismiss_ended()
 
+    def handle_failed(self, change: Change) -> None:
+        """Record the services that an ephemeral member takes with it.
+
+        That is decided once, at the verdict. If other instances remain, the service may still be retired later.
+        """
+        member = self._membership.get(change.id)
+        if member is None or not member.record.is_ephemeral:
+            return
+        has_failed_earlier = member.listed_accused_incarnation == change.incarnation  # its witnesses have decided
+        if not has_failed_earlier:
+            self._record_last(self._abandoned_by(member, None))
+
+    def handle_missing(self, member: Member, services: Iterable[str]) -> None:
+        """Do the same for one that has not returned since this node started, given its services in the journal."""
+        names = (service.lower() for service in services if service != AGENT_SERVICE)
+        self._record_last(_loss_on(member, name, name, unix_ms(), frozenset(), is_reaped=False) for name in names)
+
+    def _record_last(self, losses: Iterable[Loss]) -> None:
+        for loss in losses:
+            if next(self.stand_ins(loss), None) is None:
+                self.records.merge(loss.key, loss._replace(has_failed=True))
+
     def dismiss(self, key: bytes, lost_at_ms: int) -> None:
         """Add a dismissal. Its carriers publish it, unless the caller does."""
         self.dismissals.merge(key, max(unix_ms(), lost_at_ms))
@@ -131,11 +154,26 @@ class Losses:
         """Return whether any member has dismissed a loss."""
         return self.dismissals.get(key) is not None
 
+    def stand_ins(self, loss: Loss) -> Iterator[MemberId]:
+        """Yield the listed nodes in a loss's datacenter that stand in for it."""
+        listings = self._listings
+        for id in list(listings.by_name.get(loss.service, ())):
+            is_nearby = id in listings.names and listings.nodes[id].datacenter == loss.datacenter
+            if is_nearby and self.stands_in(id, loss.service, loss.required_tags):
+                yield id
+
+    def is_failed_ephemeral(self, id: MemberId) -> bool:
+        """Return whether a node is an ephemeral member that has failed. Only its losses count, not its instances."""
+        member = self._membership.get(id)
+        return member is not None and member.record.is_ephemeral and member.serf_status is Status.FAILED
+
     def stands_in(self, node: MemberId, service: str, required_tags: frozenset[str], *, without: str = "") -> bool:
         """Return whether a node's instances would show an outage, as a loss with these required tags does.
 
         Instances in maintenance show none. `without` is the ID of one to leave out.
         """
+        if self.is_failed_ephemeral(node):
+            return False
         ids = self._listings.by_name.get(service, {}).get(node, ())
         facts = self._listings.nodes[node] if ids else NodeFacts()
         active = [facts.services[id].value for id in ids if id != without and not _is_in_maintenance(facts, id)]
@@ -148,7 +186,11 @@ class Losses:
             return "its check stayed critical"
         member = self._membership.get(owner)
         is_abandoned = member is not None and member.record.left_on_error and service.id != METRICS_ID
-        return LEFT_ON_ERROR_NOTE if is_abandoned else ""
+        if is_abandoned:
+            return LEFT_ON_ERROR_NOTE
+        name = service.name.lower()
+        was_last = member is None and any(one.has_failed for one in self.records.of_owner(owner) if one.service == name)
+        return "its ephemeral host had failed" if was_last else ""
 
     def pending(self, service: str | None = None) -> Iterator[list[Loss]]:
         """Yield the losses that nobody has dismissed, whether or not their services have other instances.
@@ -198,7 +240,7 @@ def _loss_on(member: Member, service: str, id: str, at_ms: int, tags: frozenset[
 
 
 def _has_ended(loss: Loss, owner: Member) -> bool:
-    """Return whether the owner of a loss has since left cleanly, or has returned from its leave on an error."""
+    """Return whether the owner of a loss has since left cleanly, or has returned from its leave or failure."""
     if not loss.is_reaped:
         return owner.incarnation > loss.incarnation
     has_left_cleanly = owner.record.has_left and not owner.record.left_on_error

@@ -73,6 +73,7 @@ class ServiceRegistry:
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
         on_edit: Callable[[Edit], None] = lambda _: None,
         retire_lost: Callable[[str], Awaitable[bool]] | None = None,
+        retire_unconfigured: Callable[[Iterable[Service]], list[str]] = lambda _: [],
         supervisor: Supervisor | None = None,
     ) -> None:
         self._supervisor = supervisor or Supervisor()
@@ -88,6 +89,7 @@ class ServiceRegistry:
         self._on_edit = on_edit
         """Called for each change, once it is stored."""
         self._retire_lost = retire_lost
+        self._retire_unconfigured = retire_unconfigured
         self.store = store
         self._inventory = Inventory()
         self._publisher = ServicePublisher(publish, unix_time, publish_output)
@@ -184,7 +186,8 @@ class ServiceRegistry:
             await self._apply(edit)
             for definition in definitions.checks:
                 self._restart_deregistration(definition)
-        return changes
+            retired = self._retire_unconfigured(definitions.services)
+        return (*changes, *(f"service {name}: retired" for name in retired))
 
     async def deregister_service(self, service_id: str) -> bool:
         """Remove a service and its checks, or else retire a lost service. Return whether there was either."""
@@ -455,7 +458,7 @@ class ServiceRegistry:
         name = ascii(local.check.service_id)
         duration = format_duration(round(local.critical_s) * SECOND)
         try:
-            if await self._apply(replace(self._inventory.plan_removal(local.check.service_id), is_reaping=True)):
+            if await self._apply(self._inventory.plan_reaping(local.check.service_id)):
                 _log.info("deregistered service %s: check %s critical for %s", name, ascii(check_id), duration)
         except StoreError as error:
             _log.warning("service %s cannot be deregistered: %s", name, error)

@@ -24,6 +24,7 @@ from shoal.protocol.swim.effects import Change, Changed, ChangeKind, RevocationM
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
 from shoal.protocol.swim.peer_table import AWAITED, GONE, FirstSync, Input, PeerState
+from shoal.protocol.swim.reaper import listed_for_s
 from shoal.protocol.swim.reconnect import ALONE_PACE
 from shoal.protocol.swim.values.evidence import NOTES, Cause, Evidence
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
@@ -381,7 +382,7 @@ class MemberList:
             due_back_at = (entry.listed_until or 0.0) + entry.member.record.stop_grace_s
             link_due_at = self._remote_respond_by if self._is_remote(entry.member) else -inf
             return max(self._respond_by, due_back_at, link_due_at)
-        return entry.member.gone_at + self._context.settings.reap_after_s
+        return entry.member.gone_at + listed_for_s(self._context, entry.member, entry.status)
 
     def _is_remote(self, member: Member) -> bool:
         return datacenter_of(member).lower() != self._context.datacenters.name_of(self._context.own_id)

@@ -1,11 +1,12 @@
 """The facts that tell a lost service from one that was retired.
 
-A *loss* is an instance that went away although nobody deregistered it. There are two kinds:
+A *loss* is an instance that went away although nobody deregistered it. There are three kinds:
 
     it was reaped               its node publishes a `Reaping`, because the instance's own fact is deleted
     its node left on an error   the node's record says so, and its facts still list the instance
+    its ephemeral node failed   and no other instance stood in for it then
 
-Both go with their node, so every member copies them into a `Loss`, which is a record of the cluster.
+They go with their node, so every member copies them into a `Loss`, which is a record of the cluster.
 
 A loss counts until any member publishes a *dismissal* that names it. Naming it, instead of giving a time, keeps a
 dismissal from hiding a later loss, whatever the clocks say. Releases up to 0.5.0 relay these facts and ignore them, and
@@ -56,10 +57,13 @@ class Reaping:
     """The Unix time."""
     required_tags: frozenset[str]
     """In lowercase. They stay required, so that the replicas of a database do not hide the loss of its primary."""
+    is_configured: bool = False
+    """Whether a file defined the instance. Removing the definition then retires the service."""
 
     def encode(self) -> bytes:
         """Return the value of its fact."""
-        return pack((self.service, self.instance_id, self.at_ms, _publishable(self.required_tags)))
+        fields = (self.service, self.instance_id, self.at_ms, _publishable(self.required_tags))
+        return pack((*fields, True) if self.is_configured else fields)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
@@ -68,13 +72,15 @@ class Reaping:
         Raises:
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
-        service, instance_id, at_ms, tags = expect_fields(unpack(data, FIELDS_MAX), "reaping", 4)
+        fields = unpack(data, FIELDS_MAX)
+        service, instance_id, at_ms, tags = expect_fields(fields, "reaping", 4)
         tags = expect_array(tags, "required tags", REQUIRED_TAGS_MAX)
         return cls(
             expect_any_text(service, "service name", 2 * SERVICE_NAME_LENGTH_MAX, 1),  # lowercase can be longer
             expect_any_text(instance_id, "service id", SERVICE_ID_LENGTH_MAX),
             expect_int(at_ms, "time", U63_MAX),
             frozenset(expect_any_text(tag, "required tag", REAPED_TAG_SIZE_MAX) for tag in tags),
+            is_configured=fields[4:5] == (True,),
         )
 
 
@@ -93,7 +99,8 @@ class Loss(NamedTuple):
     incarnation: int
     """The owner's, when the loss was recorded."""
     is_reaped: bool
-    """Otherwise its owner left on an error."""
+    has_failed: bool = False
+    """Whether its owner was ephemeral and failed. If neither is set, the owner left on an error."""
 
     @property
     def at(self) -> float:
@@ -123,7 +130,7 @@ class Loss(NamedTuple):
         """
         instance = Reaping.decode(data)
         fields = expect_fields(unpack(data, FIELDS_MAX), "loss", len(cls._fields))
-        datacenter, owner, node, incarnation, is_reaped = fields[4:]
+        datacenter, owner, node, incarnation, is_reaped, has_failed = fields[4:]
         return cls(
             instance.service,
             instance.instance_id,
@@ -134,6 +141,7 @@ class Loss(NamedTuple):
             expect_any_text(node, "node name", NAME_LENGTH_MAX),
             expect_int(incarnation, "incarnation", U63_MAX),
             expect_bool(is_reaped, "reaped"),
+            expect_bool(has_failed, "failed"),
         )
 
 
@@ -152,7 +160,7 @@ def reaping_key(service: str) -> bytes:
 
 
 def dismissal_key(owner: MemberId, service: str, stamp: int) -> bytes:
-    """Return the key that dismisses a loss. `stamp` is the time of a reaping, or the incarnation of a leave."""
+    """Return the key that dismisses a loss. `stamp` is the time of a reaping, or else the owner's incarnation."""
     return DISMISSAL_PREFIX + _digest(owner, service, stamp)
 
 

@@ -3,6 +3,9 @@
 A failed or departed member stays on the list for `Settings.reap_after_s`. Reaping leaves a tombstone with its last
 incarnation, so that stale gossip cannot bring it back.
 
+An ephemeral member stays only for `EPHEMERAL_LISTED_S`, unless it has failed and its datacenter has no live member: the
+list is then the only record that the site is down. It keeps its contact too, so a long split still heals.
+
 A member whose name has passed to a successor is retired: it is reaped as soon as it has failed or left. Each node
 decides this from its own list. Unlike a prune, it keeps the contact, so a member that was only partitioned can return.
 """
@@ -15,6 +18,7 @@ from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.member_events import MemberEvent
+from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.swim.values.evidence import Cause
@@ -22,6 +26,18 @@ from shoal.protocol.ulid import MemberId
 
 PREDECESSORS_MAX = 8
 """Namesakes examined per change, since thousands of suspects can share a name. Each is also checked when it fails."""
+EPHEMERAL_LISTED_S = 300.0
+"""Long enough for a partition to raise its alert before Prometheus loses the targets on the other side."""
+
+
+def listed_for_s(context: Context, member: Member, status: Status) -> float:
+    """Return how long a member that has failed or left stays on the list, as things stand."""
+    usual_s = context.settings.reap_after_s
+    if not member.record.is_ephemeral:
+        return usual_s
+    datacenter = datacenter_in(member.record).lower()
+    is_needed = status is Status.FAILED and not context.datacenters.has_alive_member(datacenter)
+    return usual_s if is_needed else min(usual_s, EPHEMERAL_LISTED_S)
 
 
 class Reaper:
@@ -86,7 +102,9 @@ class Reaper:
     def schedule(self, now: float, member: Member) -> None:
         """Set the reap timer of a member that has failed or left."""
         if not member.is_live:
-            at = max(now, member.gone_at + self._context.settings.reap_after_s)
+            at = max(now, member.gone_at + listed_for_s(self._context, member, member.status))
+            if member.record.is_ephemeral:  # its datacenter may return
+                at = min(at, now + EPHEMERAL_LISTED_S)
             is_replaced = self._context.membership.successor(member) is not None
             self._context.timers.arm(now if is_replaced else at, Timer.REAP, member.id)
 
@@ -111,8 +129,10 @@ class Reaper:
         member = self._context.membership.get(id)
         if member is None or member.is_live or id == self._context.own_id:
             return
-        if now >= member.gone_at + self._context.settings.reap_after_s:
-            self.reap(now, member, member.gone_at)
+        reap_after_s = self._context.settings.reap_after_s
+        if now >= member.gone_at + listed_for_s(self._context, member, member.status):
+            # An early tombstone is backdated, so that older releases reap the member when they sync.
+            self.reap(now, member, min(member.gone_at, now - reap_after_s))
         elif not self._retire_if_replaced(now, member):
             self.schedule(now, member)
 

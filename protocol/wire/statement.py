@@ -108,6 +108,8 @@ NAMES_MISSING = 8_192
 """The capability bit of a node that publishes which remembered members it misses."""
 IS_LAGGING = 16_384
 """Set among the capability bits of a refutation by a member that is behind with its input."""
+IS_EPHEMERAL = 32_768
+"""Set among the capability bits of a member that nobody expects back after it has failed."""
 STOP_GRACE_MAX_S = 600
 """The longest restart that a record can announce. A larger value is read as this."""
 _RECORD_FIELD_COUNT = 15
@@ -175,6 +177,11 @@ class Record:
     def is_lagging(self) -> bool:
         """Whether the member was behind with its input when it signed this."""
         return bool(self.capabilities & IS_LAGGING)
+
+    @property
+    def is_ephemeral(self) -> bool:
+        """Whether the member's failure is routine, as for a spot host or a temporary node."""
+        return bool(self.capabilities & IS_EPHEMERAL)
 
     @property
     def goodbye(self) -> bool:

@@ -42,6 +42,7 @@ SECTIONS: dict[str, Table] = {
     "Find services and members": {
         "services": ("shoal.cli.services:services", "List, register and deregister services."),
         "maint": ("shoal.cli.maint:maint", "Start or end maintenance for the node or a service."),
+        "expect": ("shoal.cli.expect:expect", "Say where a service must be running, or that it never pages."),
         "wait": ("shoal.cli.wait:wait", "Wait for the agent, for members or for a service."),
         "owner": ("shoal.cli.lookup:owner", "Show the member that owns a key."),
         "rtt": ("shoal.cli.lookup:rtt", "Estimate the round-trip time between two members."),

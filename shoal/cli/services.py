@@ -186,8 +186,9 @@ def services(
 
 
 def _describe_losses(listed: ServicesAnswer, name: str = "") -> list[str]:
-    """Return a sentence for each lost service, or for those with one name. They have no instances to list."""
-    lost = (one for one in listed.get("problems", ()) if one["lost_at"] is not None)
+    """Return a sentence for each lost or missing service, or for those with one name. They have no instances."""
+    registered = {service["name"].lower() for service in listed["services"]}
+    lost = (one for one in listed.get("problems", ()) if one["lost_at"] is not None or one["name"] not in registered)
     return [one["summary"] for one in lost if name.lower() in ("", one["name"])]
 
 

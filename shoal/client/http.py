@@ -389,6 +389,23 @@ class Client(HttpClient):
         body = {"status": status, "output": output}
         return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
 
+    def expectations(self) -> answers.ExpectationsAnswer:
+        """Return where the cluster's services are expected."""
+        return self.request("GET", "/v1/cluster/expectations", answer=answers.ExpectationsAnswer)
+
+    def expect(
+        self, service: str, where: str = "datacenters", datacenters: Iterable[str] | None = None
+    ) -> answers.ExpectationAnswer:
+        """Expect a service in some "datacenters", by default the agent's, or "anywhere", or "never"."""
+        path = f"/v1/cluster/expectations/{segment(service)}"
+        body = {"where": where, "datacenters": None if datacenters is None else as_texts("datacenters", datacenters)}
+        return self.request("PUT", path, body=body, answer=answers.ExpectationAnswer)
+
+    def clear_expectation(self, service: str) -> answers.ClearedExpectationAnswer:
+        """Remove the expectation for a name or prefix. An unknown one is an error."""
+        path = f"/v1/cluster/expectations/{segment(service)}"
+        return self.request("DELETE", path, answer=answers.ClearedExpectationAnswer)
+
     def wait(
         self,
         *,

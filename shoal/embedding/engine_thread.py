@@ -31,9 +31,9 @@ SUFFIX_SIZE = 3
 
 
 def configure_temporary(config: Config, directory: Path) -> Config:
-    """Return the configuration with its data in a temporary directory, and with a unique suffix on its name."""
+    """Return an ephemeral configuration with its data in a temporary directory, and a unique suffix on its name."""
     name = f"{config.name[: NAME_LENGTH_MAX - 2 * SUFFIX_SIZE - 1]}-{token_hex(SUFFIX_SIZE)}"
-    return config.replace(data_dir=directory / "node", name=name)
+    return config.replace(data_dir=directory / "node", name=name, ephemeral=True)
 
 
 class EngineThread(Bridge):

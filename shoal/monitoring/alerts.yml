@@ -1,11 +1,13 @@
 # Prometheus alerting rules, for Prometheus 2.42 or later. Scrape /metrics on every node in a single job, at least once a
 # minute. If Prometheus scrapes several clusters, add a `cluster` label to their targets.
 #
-# Two ideas recur below:
+# The agents decide what is down, as `shoal status` does. These rules add only what an agent cannot know:
 #
-# * Missing data is not a recovery. A firing alert is held until there is data that resolves it (shoal:held_alerts).
-# * A removed target's last samples stay visible for two scrape intervals, or five minutes after Prometheus restarts.
-#   One such sample can satisfy `for`, so the fastest pages compare the timestamps of samples instead.
+# * Whom to believe. Several agents export each datacenter, and they disagree during a partition.
+# * That data is missing, which is not a recovery. A firing alert is held until data resolves it (shoal:held_alerts).
+#
+# A removed target's last samples stay visible for two scrape intervals, or five minutes after Prometheus restarts. One
+# such sample can satisfy `for`, so the fastest pages need evidence from two scrapes instead.
 #
 # The rules are evaluated in order, and some read their own previous result. Keep them in one group.
 groups:
@@ -36,28 +38,17 @@ groups:
           max by (job, cluster) (shoal:up)
           or 0 * shoal:cluster_seen_at
           or 0 * absent(shoal:cluster_seen_at{job="shoal"}) unless on () shoal:cluster_seen_at
-      # While every target is down, the times of the latest and the first failed scrape. Otherwise 0.
-      - record: shoal:scrapes_failed_at
-        expr: max by (job, cluster) (timestamp(up) and shoal:up) * (1 - shoal:cluster_scraped)
-      - record: shoal:scrapes_failed_since
-        expr: (shoal:scrapes_failed_since > 0 and shoal:scrapes_failed_at > 0) or shoal:scrapes_failed_at
-      - record: shoal:left_members
-        expr: max by (job, cluster) (shoal_members{status="left"})
-      # Clusters in which as many targets respond as there are live members.
-      - record: shoal:all_live_members_scraped
-        expr: >
-          sum by (job, cluster) (shoal:up)
-          >= sum by (job, cluster) (max by (job, cluster, status) (shoal_members{status=~"alive|suspect"}))
-      # Targets that are down although no member reports them as failed. If the target or the failed member has no name,
-      # assume that they are the same. If every live member is scraped and some have left, assume that those are the
-      # targets: a source of discovery that leaves stays in its own last list.
+      # Targets that are down although a peer sees their member alive. An outdated list of targets therefore does no harm.
+      # A target without a name counts unless some member has failed.
       - record: shoal:unscraped_members
         expr: >
-          shoal:up == 0
-          unless on (job, cluster, node) label_replace(shoal_member_failed, "node", "$1", "member", "(.+)")
-          unless (shoal:up{node=""} and on (job, cluster) shoal_member_failed)
-          unless on (job, cluster) (shoal_members{status="failed"} > 0 unless on (job, cluster) shoal_member_failed)
-          unless on (job, cluster) (shoal:all_live_members_scraped and shoal:left_members > 0)
+          (
+            shoal:up == 0
+            and on (job, cluster, node)
+            label_replace(group by (job, cluster, member) (shoal_live_peer), "node", "$1", "member", "(.+)")
+            unless on (job, cluster, node) shoal:up == 1
+          )
+          or (shoal:up{node=""} == 0 unless on (job, cluster) shoal_members{status="failed"} > 0)
 
       # --- Datacenters and members -----------------------------------------------------------------------------------
 
@@ -66,25 +57,25 @@ groups:
         expr: >
           shoal_datacenter_live_members == on (job, cluster, datacenter) group_left ()
           max by (job, cluster, datacenter) (shoal_datacenter_live_members)
-      # Exporters of 0.5.0 give no datacenter, so their series count only for members that no newer exporter names.
       - record: shoal:member_failed
         expr: >
           max by (job, cluster, datacenter, member) (
-            shoal_member_failed{datacenter!=""}
+            shoal_member_failed
             unless on (job, cluster, datacenter, instance) (shoal_datacenter_live_members unless shoal:trusted_exporters)
-          )
-          or max by (job, cluster, member) (
-            shoal_member_failed unless on (job, cluster, member) shoal_member_failed{datacenter!=""}
           )
       - record: shoal:datacenter_down
         expr: >
           count by (job, cluster, datacenter) (shoal:member_failed)
-          and on (job, cluster, datacenter) shoal:trusted_exporters == 0
+          and min by (job, cluster, datacenter) (shoal_datacenter_down and shoal:trusted_exporters) == 1
+      # The recent samples of the agents that are not isolated, for ShoalPartition.
+      - record: shoal:oldest_member
+        expr: >
+          shoal_oldest_member_hash and time() - timestamp(shoal_oldest_member_hash) < 90 unless shoal_isolated == 1
       # Clusters that may lack an exporter: a member is not scraped, a view is incomplete, or nothing is exported.
       - record: shoal:exporters_in_doubt
         expr: >
           group by (job, cluster) (
-            (shoal:unscraped_members unless on (job, cluster) shoal:all_live_members_scraped)
+            shoal:unscraped_members
             or shoal_view_partial == 1
             or shoal:cluster_scraped unless on (job, cluster) shoal_datacenter_live_members
           )
@@ -108,17 +99,12 @@ groups:
           or max by (job, cluster, datacenter, service, health) (
             shoal_service_instances and on (job, cluster, datacenter, instance) shoal:trusted_exporters
           )
-      # The fraction of trusted exporters that see a required tag missing, or else no instance but critical ones.
+      # The fraction of trusted exporters that find a service down. One that is expected anywhere has no datacenter.
       - record: shoal:service_down_votes
         expr: >
           avg by (job, cluster, datacenter, service) (
-            shoal_service_missing_tags > bool 0 and on (job, cluster, datacenter, instance) shoal:trusted_exporters
-          ) > 0
-          or avg by (job, cluster, datacenter, service) (
-            (shoal_service_instances{health="critical"} > bool 0)
-            * ignoring (health) (shoal_service_instances{health="passing"} == bool 0)
-            * ignoring (health) (shoal_service_instances{health="warning"} == bool 0)
-            and on (job, cluster, datacenter, instance) shoal:trusted_exporters
+            (shoal_service_down and on (job, cluster, datacenter, instance) shoal:trusted_exporters)
+            or shoal_service_down{datacenter=""}
           )
       # 1 if they all agree that the service is down, otherwise 0. Absent if its state is unknown.
       - record: shoal:service_down
@@ -128,15 +114,6 @@ groups:
         expr: >
           (ceil(shoal:service_down_votes) unless on (job, cluster, datacenter) shoal:datacenter_down)
           or 0 * shoal:service_down_votes
-      # While a service is down in a live datacenter, the times of the latest and the first such sample. Otherwise 0.
-      - record: shoal:service_down_at
-        expr: >
-          shoal:service_down * shoal:service_suspect * max by (job, cluster, datacenter, service) (
-            timestamp(shoal_service_instances{health="critical"})
-            and on (job, cluster, datacenter, instance) shoal:trusted_exporters
-          )
-      - record: shoal:service_down_since
-        expr: (shoal:service_down_since > 0 and shoal:service_down_at > 0) or shoal:service_down_at
 
       # --- Alerts that lack the data to resolve ----------------------------------------------------------------------
 
@@ -163,15 +140,19 @@ groups:
 
       # --- Alerts ----------------------------------------------------------------------------------------------------
 
-      # Every scrape has failed for 40 seconds, or there has been no target for two minutes, which allows for a cold start.
+      # Every scrape has failed for 45 seconds, or there has been no target for two minutes, which allows for a cold start.
+      # A cluster whose hosts were all in maintenance has an hour.
       - alert: ShoalClusterNotScraped
         expr: >
-          shoal:scrapes_failed_at - shoal:scrapes_failed_since >= 40
-          or (
-            shoal:cluster_scraped == 0
-            and shoal:cluster_scraped offset 2m == 0
-            and max_over_time(shoal:cluster_scraped[2m]) == 0
+          (
+            (
+              max_over_time(shoal:cluster_scraped[50s]) == 0
+              and shoal:cluster_scraped offset 45s == 0
+              and min by (job, cluster) ((count_over_time(up[110s]) - sum_over_time(up[110s])) and shoal:up) >= 2
+            )
+            or (max_over_time(shoal:cluster_scraped[2m]) == 0 and shoal:cluster_scraped offset 2m == 0)
           )
+          unless min by (job, cluster) (last_over_time(shoal_in_maintenance[1h])) == 1
           or ignoring (alertname) (
             shoal:firing_alerts{alertname="ShoalClusterNotScraped"} and on (job, cluster) shoal:cluster_scraped == 0
           )
@@ -190,23 +171,27 @@ groups:
         annotations:
           summary: "Datacenter {{ $labels.datacenter }} has no live member"
           runbook: "Its hosts are down, or the link to it is cut. `shoal status` lists its members and services. If it is gone for good, `shoal force-leave` its members."
-      # It fires once the samples span a minute, less some jitter. It resolves when a trusted exporter sees the service
+      # It fires once an exporter's samples span a minute, less some jitter. It resolves when a trusted exporter sees the service
       # up, or when no exporter lists the service any more.
       - alert: ShoalServiceDown
         expr: >
-          shoal:service_down_at - shoal:service_down_since >= 55
+          (
+            max by (job, cluster, datacenter, service) (shoal_service_down_seconds) >= 55
+            and shoal:service_down == 1
+            and shoal:service_suspect == 1
+          )
           or ignoring (alertname) (
             (
               shoal:firing_alerts{alertname="ShoalServiceDown"}
-              and on (job, cluster, datacenter, service) shoal_service_instances{health="critical"}
+              and on (job, cluster, datacenter, service) shoal_service_down
               or shoal:held_alerts{alertname="ShoalServiceDown"}
             )
             unless ignoring (alertname) shoal:service_down == 0
           )
         labels: {severity: critical}
         annotations:
-          summary: "Service {{ $labels.service }} is down in {{ $labels.datacenter }}"
-          runbook: "It has no passing instance, or none with a required tag. `shoal status` and `shoal services NAME` show why. If the service is gone for good, run `shoal services deregister NAME`, or `shoal force-leave` its failed hosts."
+          summary: "Service {{ $labels.service }} is down in {{ or $labels.datacenter `every datacenter` }}"
+          runbook: "It has no usable instance, or none with a required tag. `shoal status` shows why. If the service is gone for good, run `shoal services deregister NAME`, or `shoal force-leave` its failed hosts. If it is expected, run `shoal expect NAME --clear`."
       # Four outages in ten minutes. Scrapes can keep step with a crash loop, so that one exporter always sees the service
       # down and another always sees it up. That counts too, unless a long outage or a partition explains it.
       - alert: ShoalServiceFlapping
@@ -226,14 +211,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Service {{ $labels.service }} keeps going down in {{ $labels.datacenter }}"
+          summary: "Service {{ $labels.service }} keeps going down in {{ or $labels.datacenter `every datacenter` }}"
           runbook: "Each outage is too short for ShoalServiceDown. Look for a crash loop, or a check whose timeout or TTL is too short. `shoal services NAME` shows the checks."
       - alert: ShoalServiceDegraded
         expr: >
           max by (job, cluster, datacenter, service) (
             shoal_service_failing_nodes > 0
             and on (job, cluster, datacenter, instance) shoal:trusted_exporters
-            and on (job, cluster, datacenter, service) shoal:service_instances{health=~"passing|warning"} > 0
             and on (job, cluster, datacenter, service) shoal:service_suspect == 0
           )
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalServiceDegraded"}
@@ -253,14 +237,14 @@ groups:
           runbook: "`shoal status` names the checks, their nodes and the affected services."
       - alert: ShoalServicesNotMonitored
         expr: >
-          max by (job, cluster) (shoal_exported_datacenters) == 0
-          and on (job, cluster) shoal_view_partial == 0
+          (max by (job, cluster) (shoal_exported_datacenters) == 0 and on (job, cluster) shoal_view_partial == 0)
+          or 0 * group by (job, cluster) (shoal:trusted_exporters unless on (job, cluster, datacenter) shoal_datacenter_down)
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalServicesNotMonitored"}
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "No scraped agent exports service health, so service alerts cannot fire"
-          runbook: "Give Prometheus a token with both `node:read` and `service:read`, and scrape every agent that runs with `--offer-metrics`."
+          runbook: "Give Prometheus a token with both `node:read` and `service:read`, and scrape every agent that runs with `--offer-metrics`. Agents up to 0.6.0 need the rules of their own release."
       # ShoalMemberFailed covers dead hosts, and ShoalClusterNotScraped covers the loss of every target.
       - alert: ShoalMemberNotScraped
         expr: >
@@ -274,13 +258,18 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, and no member reports it as failed"
           runbook: "Prometheus's targets page shows the error. Check the token, the certificate, and the firewall for the HTTP port."
       # One alert for each member, which lasts while any exporter names the member. If no scraped agent names the failed
-      # members, a single alert counts them.
+      # members, a single alert counts them. One exporter is enough for an excuse: a newer one may not know of maintenance.
       - alert: ShoalMemberFailed
         expr: >
-          (shoal:member_failed unless on (job, cluster, datacenter) shoal:datacenter_down)
+          (
+            shoal:member_failed
+            unless on (job, cluster, datacenter) shoal:datacenter_down
+            unless on (job, cluster, datacenter, member) shoal_member_excused
+          )
           or (
             max by (job, cluster) (
-              shoal_members{status="failed"} unless on (job, cluster, instance) shoal_view_partial == 1
+              (shoal_members{status="failed"} - ignoring (status) shoal_members_excused)
+              unless on (job, cluster, instance) shoal_view_partial == 1
             ) > 0
             unless on (job, cluster) last_over_time(shoal_member_failed[5m])
           )
@@ -302,22 +291,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is isolated from its cluster"
           runbook: "Check the node's network and firewall. If its peers are gone for good, add a node, or run `shoal force-leave NODE` on it for each of them."
-      # Members that have just left still appear to be scraped, so they are not counted.
+      # The sides of a partition disagree about who the oldest live member is. While the oldest hosts are replaced one
+      # after another, scrapes disagree too, but about ever different members.
       - alert: ShoalPartition
         expr: >
-          min by (job, cluster) (shoal_members{status="alive"} unless on (job, cluster, instance) shoal_isolated == 1)
-          < count by (job, cluster) (shoal_awareness and shoal:up unless on (job, cluster, instance) shoal_isolated == 1)
-          - max by (job, cluster) (shoal_members{status="left"} - min_over_time(shoal_members{status="left"}[4m]))
+          min by (job, cluster) (shoal:oldest_member) != max by (job, cluster) (shoal:oldest_member)
+          and min by (job, cluster) (shoal:oldest_member) == min by (job, cluster) (shoal:oldest_member offset 1m)
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalPartition"}
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "A node sees {{ with $value }}only {{ . }}{{ else }}too few{{ end }} members as alive, but Prometheus scrapes more"
+          summary: "The cluster has split into groups that cannot see each other"
           runbook: "Compare `shoal members` on several nodes. If two groups cannot see each other, check the firewalls and routes between them: the gossip port needs UDP and TCP in both directions. A partition heals by itself once traffic flows. Groups that never met need `shoal join ADDRESS`."
       - alert: ShoalViewsDiffer
         expr: >
           min by (job, cluster) (
-            shoal_members_agreeing - on (job, cluster, instance) shoal_members{status="alive"}
+            shoal_members_agreeing - ignoring (status) shoal_members{status="alive"}
           ) < 0
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalViewsDiffer"}
         for: 10m
@@ -325,13 +314,16 @@ groups:
         annotations:
           summary: "Nodes have disagreed about the cluster's state for ten minutes"
           runbook: "Compare `shoal members` on several nodes. If one node always differs, check that it can open and accept TCP connections, which state sync needs."
-      # A planned scale-down to one host does not count: its peers have left, and none has failed.
+      # A planned scale-down to one host does not count: its peers have left or were excused, and no other has failed.
       - alert: ShoalAlone
         expr: >
           shoal_members{status="alive"} == 1 and max_over_time(shoal_members{status="alive"}[1d]) > 1
           unless on (job, cluster, instance) shoal_isolated == 1
           unless on (job, cluster, instance) (
-            shoal_members{status="failed"} == 0 and on (job, cluster) max_over_time(shoal:left_members[1d]) > 0
+            shoal_members{status="failed"} == ignoring (status) shoal_members_excused
+            and on (job, cluster) (
+              max_over_time(shoal_members{status="left"}[1d]) > 0 or max_over_time(shoal_members_excused[1d]) > 0
+            )
           )
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalAlone"}
         for: 5m

@@ -8,7 +8,7 @@ from importlib import resources
 from textwrap import indent
 from typing import Final
 
-from shoal.monitoring.survey import Survey, Tls
+from shoal.monitoring.survey import TARGETS_PATH, Survey, Tls
 from shoal.protocol.escape import escape
 
 PROMETHEUS: Final = "prometheus.yml"
@@ -42,8 +42,7 @@ scrape_configs:
     scrape_interval: 15s
     scheme: {scheme}
 {credentials}\
-    # Each of these agents lists all targets. Prometheus keeps the last list of one that is down,
-    # so replace the URL of a host that you retire.
+    # Any agent lists all targets. New hosts are discovered as long as one of these URLs leads to one.
     http_sd_configs:
 {sources}\
     relabel_configs:
@@ -53,7 +52,7 @@ scrape_configs:
         replacement: {cluster_id}
 """
 _SOURCE: Final = """\
-      - url: {url}  # {name} in {datacenter}
+      - url: {url}  # {comment}
         refresh_interval: 15s
 {credentials}\
 """
@@ -77,30 +76,39 @@ def render_files(survey: Survey) -> dict[str, bytes]:
 
 def _render_prometheus(survey: Survey) -> str:
     # Discovery and scrapes are separate HTTP clients, so each needs the credentials.
-    credentials = _AUTHORIZATION if survey.has_acl else ""
-    if survey.tls:
-        credentials += _render_tls(survey.tls)
-    sources = (
-        _SOURCE.format(
-            url=json.dumps(agent.discovery_url),  # a JSON string is also a YAML string
-            name=escape(agent.name),
-            datacenter=escape(agent.datacenter),
-            credentials=indent(credentials, " " * 8),
-        )
+    credentials = _render_credentials(survey)
+    scheme = "https" if survey.tls else "http"
+    shared_credentials = _render_credentials(survey, survey.tls.server_name if survey.tls else "")
+    sources = [
+        _render_source(f"{scheme}://{one.address}{TARGETS_PATH}", "any agent", shared_credentials)
+        for one in survey.lasting
+    ]
+    sources += [
+        _render_source(agent.discovery_url, f"{agent.name} in {agent.datacenter}", credentials)
         for agent in survey.sources
-    )
+    ]
     return _CONFIG.format(
         alerts=ALERTS,
         alertmanager=ALERTMANAGER_ADDRESS,
-        scheme="https" if survey.tls else "http",
+        scheme=scheme,
         credentials=indent(credentials, " " * 4),
         sources="".join(sources),
         cluster_id=json.dumps(survey.cluster_id),
     )
 
 
-def _render_tls(tls: Tls) -> str:
-    settings = ""
+def _render_source(url: str, comment: str, credentials: str) -> str:
+    quoted = json.dumps(url)  # a JSON string is also a YAML string
+    return _SOURCE.format(url=quoted, comment=escape(comment), credentials=indent(credentials, " " * 8))
+
+
+def _render_credentials(survey: Survey, server_name: str = "") -> str:
+    authorization = _AUTHORIZATION if survey.has_acl else ""
+    return authorization + (_render_tls(survey.tls, server_name) if survey.tls else "")
+
+
+def _render_tls(tls: Tls, server_name: str) -> str:
+    settings = f"  server_name: {server_name}  # every agent's certificate has this name\n" if server_name else ""
     if not tls.trusts_system:
         settings += f"  ca_file: {CA_CERTIFICATE}\n"
     if tls.needs_client_certificate:

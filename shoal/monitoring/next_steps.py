@@ -42,11 +42,22 @@ def list_warnings(survey: Survey) -> Iterator[str]:
             f"Prometheus cannot discover {_join_names(survey.omitted)}: "
             "run each agent with --offer-metrics and an --http address that Prometheus can reach"
         )
-    if all(agent.is_on_loopback for agent in survey.sources):
+    if all(agent.is_on_loopback for agent in survey.agents):
         yield "the agents listen on loopback, so Prometheus must run on their host"
+    elif survey.sources:
+        yield _pinned_warning(survey)
     exposed = [agent.name for agent in survey.agents if not agent.uses_tls and not agent.is_on_loopback]
     if survey.has_acl and exposed:
         yield f"Prometheus will send its token in cleartext to {_join_names(exposed)}: enable TLS there"
+
+
+def _pinned_warning(survey: Survey) -> str:
+    tried = _join_names([one.address for one in survey.lasting])
+    reason = f"no agent responded at {tried}, so " if tried else ""
+    return (
+        f"{reason}discovery depends on the addresses of {_join_names([agent.name for agent in survey.sources])}, "
+        "and ends once all of those hosts are replaced: use a DNS name as the seed, or pass --discovery-address"
+    )
 
 
 def _token_step(survey: Survey, directory: Path, connection: str) -> str:

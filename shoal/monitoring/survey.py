@@ -10,8 +10,9 @@ from urllib.parse import urlsplit
 from shoal.api.native.answers import TargetGroupAnswer
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.http import Client
+from shoal.monitoring.discovery import COMMON_NAME, Lasting, Verification, find_lasting
 from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, all_certificates, read_certificates
-from shoal.protocol.address import is_loopback
+from shoal.protocol.address import is_loopback, split_host_port
 
 TARGETS_PATH: Final = "/v1/cluster/targets"
 SOURCES_MIN: Final = 3
@@ -51,6 +52,8 @@ class Tls:
     trusts_system: bool
     """Whether the system's CAs verified the agent, so that no CA file is needed."""
     needs_client_certificate: bool
+    server_name: str = ""
+    """The name to verify at a lasting address, if the certificates cannot have that address's own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,16 +63,23 @@ class Survey:
     cluster_id: str
     agents: Sequence[Agent]
     sources: Sequence[Agent]
-    """The agents from which Prometheus gets the list of targets."""
+    """The agents from which Prometheus gets the list of targets. Empty if a lasting address is known to work."""
     omitted: Sequence[str]
     """The names of the live members that Prometheus cannot discover."""
     has_acl: bool
     has_operator_key: bool
     tls: Tls | None
+    lasting: Sequence[Lasting] = ()
+    """Sources of that list that outlive any one host."""
 
 
-def survey_cluster(client: Client, ca_file: Path | None, *, has_client_certificate: bool) -> Survey:
+def survey_cluster(
+    client: Client, ca_file: Path | None, *, has_client_certificate: bool, addresses: Sequence[str] = ()
+) -> Survey:
     """Describe the cluster of an agent. `ca_file` and `has_client_certificate` tell how the client connects.
+
+    Args:
+        addresses: Where Prometheus always finds an agent, as HOST[:PORT]. By default, the seeds' names are tried.
 
     Raises:
         ClientError: if a request fails, the agent's view is incomplete, or no live agent offers its metrics.
@@ -87,15 +97,20 @@ def survey_cluster(client: Client, ca_file: Path | None, *, has_client_certifica
     if any(agent.uses_tls for agent in agents):
         authorities = _find_authorities(client, ca_file)
         trusts_system = not authorities and _is_verified_by_system(client)
-        tls = Tls(authorities, trusts_system, has_client_certificate)
+        is_automatic = any(member.get("is_signer") for member in listing["members"])
+        tls = Tls(authorities, trusts_system, has_client_certificate, COMMON_NAME if is_automatic else "")
+    verification = None if tls is None else Verification(tls.authorities, tls.server_name)
+    _, port = split_host_port(sources[0].address)
+    lasting = find_lasting(client, addresses, port, verification)
     return Survey(
         cluster_id=listing["cluster_id"],
         agents=agents,
-        sources=sources,
+        sources=() if any(one.is_confirmed for one in lasting) else sources,
         omitted=sorted(member["name"] for member in listing["members"] if member["id"] not in offering),
         has_acl=security["acl"],
         has_operator_key=security["operator_key"],
         tls=tls,
+        lasting=lasting,
     )
 
 

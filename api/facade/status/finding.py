@@ -130,6 +130,11 @@ EXITED_ADVICE: Final = (
     "see its log and start it again, or run `shoal force-leave {member}`."
 )
 """For failed members whose hosts refused the connection. A firewall that rejects connections looks the same."""
+MISSING_ADVICE: Final = (
+    "See `shoal history {service}`, and start the service again. "
+    "If it is no longer needed, run `shoal expect {service} --clear`."
+)
+"""For an expected service that is down, and has no failing check to look at."""
 UNKNOWN_ADVICE: Final = "Run `shoal status` on that member, which has a newer version."
 
 

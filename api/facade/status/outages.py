@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from shoal.api.facade.excuses import excuse_of
 from shoal.node.events.bus import STATUS_CHANGES
 from shoal.node.node import Node
 from shoal.protocol.status import Status
@@ -53,9 +54,9 @@ class Outages:
                 return
             history = _History(change)
         self._histories[change.id] = history
-        self._update(history, change, member.record.begun)
+        self._update(history, change, member.record.begun, is_excused=excuse_of(self._node, member) is not None)
 
-    def _update(self, history: _History, change: Change, begun: int) -> None:
+    def _update(self, history: _History, change: Change, begun: int, *, is_excused: bool) -> None:
         """Add a change to a history. `begun` is the incarnation at which the member's current process started."""
         before = history.last
         has_restarted = before.incarnation < begun
@@ -64,7 +65,7 @@ class Outages:
         # A supervisor may restart a crashed process before it is declared failed.
         has_crashed = has_restarted and before.status is Status.SUSPECT
         is_outage = change.kind is ChangeKind.FAILED or has_crashed
-        if is_outage and not may_be_our_fault:
+        if is_outage and not may_be_our_fault and not is_excused:
             history.outages = (*history.outages, change.at)[-FLAPS_MIN:]
 
         # Refutations suggest a wrong address only while nothing else explains the suspicions.

@@ -5,6 +5,8 @@ and finds UDP blocked to everyone. Each member therefore gets only the first dia
 
     unreachable address > datacenter down > flapping > failed
     > blocked path > blocked TCP > blocked UDP > small MTU > unresponsive
+
+A failure with an excuse (`excuses`) gets none, unless it is part of a datacenter that is down.
 """
 
 from collections import defaultdict
@@ -12,6 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from shoal.api.facade.excuses import Excuse
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.status.finding import EXITED_ADVICE, Finding, Kind, describe_duration, list_names
 from shoal.api.facade.status.outages import FLAP_WINDOW_S, FLAPS_MIN, Outages
@@ -75,6 +78,9 @@ def diagnose_members(
             summary = f"Datacenter {datacenter} is down or unreachable: {finding.summary}"
             yield replace(finding, summary=summary, is_critical=True)
 
+    pending.pop({member.id for member in members if member.excuse})
+    silent = silent - {member.id for member in members if member.is_ephemeral}  # its verdict is probably on its way
+
     # Late timers explain why a member flaps, and are a finding already.
     if flapping := pending.pop(outages.flapping() - _reporting(reports, Kind.TIMERS_LATE)):
         yield _flapping_finding(flapping)
@@ -86,15 +92,21 @@ def diagnose_members(
 
 
 def dead_datacenters(members: Iterable[MemberView]) -> dict[str, set[str]]:
-    """Return the IDs of the failed members of each datacenter that has no live one, by its lowercase name."""
+    """Return the IDs of the failed members of each datacenter that has no live one, by its lowercase name.
+
+    A datacenter whose hosts are down for maintenance is left out, also if ephemeral members went down with them.
+    """
     failed: defaultdict[str, set[str]] = defaultdict(set)
+    excuses: defaultdict[str, set[Excuse | None]] = defaultdict(set)
     live = set()
     for member in members:
         if member.serf_status is Status.FAILED:
             failed[member.datacenter.lower()].add(member.id)
+            excuses[member.datacenter.lower()].add(member.excuse)
         elif member.serf_status is Status.ALIVE:
             live.add(member.datacenter.lower())
-    return {datacenter: ids for datacenter, ids in failed.items() if datacenter not in live}
+    planned = {name for name, found in excuses.items() if Excuse.MAINTENANCE in found and None not in found}
+    return {datacenter: ids for datacenter, ids in failed.items() if datacenter not in live | planned}
 
 
 def _diagnose_paths(pending: _Undiagnosed, reports: Mapping[str, Report], silent: set[str]) -> Iterator[Finding]:

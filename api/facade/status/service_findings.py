@@ -5,12 +5,12 @@ finding and does not get another one.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 
-from shoal.api.facade.status.finding import Finding, Kind, list_names
+from shoal.api.facade.status.finding import MISSING_ADVICE, Finding, Kind, list_names
 from shoal.api.facade.status.services import ServiceHealth
-from shoal.api.facade.status.tally import ServiceKey, Tally
+from shoal.api.facade.status.tally import ANYWHERE, Expected, ServiceKey, Tally
 
 NODE_CAUSES = (
     Kind.DATACENTER_DOWN,
@@ -21,20 +21,25 @@ NODE_CAUSES = (
 )
 
 
-def find_problems(health: ServiceHealth) -> Iterator[Finding]:
+def find_problems(health: ServiceHealth, dead_datacenters: Container[str] = ()) -> Iterator[Finding]:
     """Yield the failing node checks, and the services with a problem of their own."""
     for name, nodes in sorted(health.node_checks.items()):
         summary = f"Node check {name} is not passing on {list_names(nodes)}."
         yield Finding(Kind.NODE_CHECK_FAILING, summary, tuple(sorted(nodes)))
     for key in sorted(key for key, tally in health.tallies.items() if _has_own_problem(tally)):
         tally = health.tallies[key]
+        is_explained = tally.loss is not None and tally.loss.has_failed and key.datacenter in dead_datacenters
+        if is_explained:
+            continue
         is_critical = tally.state != "degraded"
         kind = Kind.SERVICE_DOWN if is_critical else Kind.SERVICE_DEGRADED
         members = tuple(sorted(tally.failing_on))
         if tally.loss is not None:
             kind = Kind.SERVICE_LOST
             members = (tally.loss.node,)
-        yield Finding(kind, describe_service(health, key), members, (key.service,), is_critical)
+        may_be_unwanted = tally.expected is Expected.HERE and not tally.usable and not tally.failing_on
+        advice = MISSING_ADVICE if may_be_unwanted else ""
+        yield Finding(kind, describe_service(health, key), members, (key.service,), is_critical, advice)
 
 
 def _has_own_problem(tally: Tally) -> bool:
@@ -51,13 +56,17 @@ def describe_service(health: ServiceHealth, key: ServiceKey) -> str:
     if tally.loss is not None:
         if tally.loss.is_reaped:
             return f"{subject} is lost: {tally.loss.node} deregistered its last instance, whose check stayed critical."
-        return f"{subject} is lost: its last instance was on {tally.loss.node}, whose program ended with an error."
+        end = "which has failed" if tally.loss.has_failed else "whose program ended with an error"
+        return f"{subject} is lost: its last instance was on {tally.loss.node}, {end}."
+    if tally.is_missing and not tally.is_in_doubt:
+        return f"{subject} is expected, but has no instance{' outside maintenance' * bool(tally.in_maintenance)}."
+    share = _describe_share(tally) + " in any datacenter" * (key.datacenter == ANYWHERE)
     if tally.failing_on:
         advice = f"see its checks on {list_names(tally.failing_on)}"
-        return f"{subject} has {_describe_share(tally)}: {advice}.{_explain_warnings(health, [key])}"
+        return f"{subject} has {share}: {advice}.{_explain_warnings(health, [key])}"
     if tally.state == "unknown":
         return f"{subject} may be down, but this node cannot reach its hosts."
-    return f"{subject} has {_describe_share(tally)}.{_explain_warnings(health, [key])}"
+    return f"{subject} has {share}.{_explain_warnings(health, [key])}"
 
 
 def _explain_warnings(health: ServiceHealth, keys: Iterable[ServiceKey]) -> str:
@@ -81,7 +90,8 @@ def _describe_share(tally: Tally) -> str:
 
 
 def _name(health: ServiceHealth, key: ServiceKey) -> str:
-    return f"{key.service} in {key.datacenter}" if len(health.datacenters) > 1 else key.service
+    needs_datacenter = len(health.datacenters) > 1 and key.datacenter != ANYWHERE
+    return f"{key.service} in {key.datacenter}" if needs_datacenter else key.service
 
 
 def add_consequences(health: ServiceHealth, finding: Finding) -> Finding:

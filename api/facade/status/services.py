@@ -4,6 +4,7 @@ Status, the metrics, the dashboard and the Alertmanager handler all use these co
 so a healthy instance costs no more than a lookup and an increment.
 
 The agent's own metrics service does not count on a failing node, because it would only repeat that node's finding.
+Nothing counts on an ephemeral member that has failed. If it had a service's last instance, there is a loss.
 """
 
 from collections import Counter, defaultdict
@@ -14,8 +15,9 @@ from typing import Final
 
 from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.facade.service_health import HealthFilter, Instance, read_instances
+from shoal.api.facade.status.expected import apply_expectations
 from shoal.api.facade.status.roles import count_standby, tags_of
-from shoal.api.facade.status.tally import STATES_BEST_FIRST, ServiceKey, ServiceState, Tally
+from shoal.api.facade.status.tally import ANYWHERE, STATES_BEST_FIRST, ServiceKey, ServiceState, Tally
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
@@ -82,7 +84,7 @@ class ServiceHealth:
             yield
         for losses in node.catalog.losses.pending():
             for loss in losses:
-                if includes(loss.datacenter):
+                if includes(loss.datacenter) and not node.catalog.expectations.excuses(loss):
                     self._add_loss(catalog, loss)
             yield
         for datacenter, tallies in self._by_datacenter.items():
@@ -90,9 +92,12 @@ class ServiceHealth:
                 self.tallies[ServiceKey(service, datacenter)] = tally
                 if not len(self.tallies) % INSTANCES_PER_STEP:
                     yield
-        self.datacenters.update(self._by_datacenter)
         for key, tags in self._required_tags.items():
             yield from self._judge_roles(catalog, key, tags)
+        self.datacenters.update(self._by_datacenter)
+        if node.catalog.expectations:
+            yield from apply_expectations(self.tallies, node, catalog, self._health, includes)
+            self.datacenters |= {key.datacenter for key in self.tallies} - {ANYWHERE}
 
     def counts(self) -> Counter[ServiceState]:
         """Count the services in each state. A service has the state of its worst datacenter."""
@@ -113,6 +118,8 @@ class ServiceHealth:
         is_unconfirmed = node.is_failed and catalog.is_unconfirmed(node.member_id)
         datacenter = node.datacenter.lower()
         tallies = self._by_datacenter[datacenter]
+        if node.is_failed and catalog.is_failed_ephemeral(node):
+            return
         failing = failures.failing
         is_node_failing = NODE_SCOPE in failing
         for start in range(0, len(services), INSTANCES_PER_STEP):
@@ -167,7 +174,7 @@ class ServiceHealth:
         """Count the journal's instances of a member that failed before this node started."""
         found = None if name in self._providers else node.member_list.find(name)
         entry = None if found is None else node.member_list.get(found.id)
-        if entry is None or entry.serf_status is not Status.FAILED:
+        if entry is None or entry.serf_status is not Status.FAILED or entry.member.record.is_ephemeral:
             return
         datacenter = datacenter_of(entry.member).lower()
         if not includes(datacenter):
@@ -189,6 +196,8 @@ class ServiceHealth:
             tally.critical = 1
             tally.is_in_doubt = catalog.sync.is_partial_in(loss.datacenter)
             tally.loss = loss
+            if loss.has_failed:  # so that a dead datacenter's finding names it
+                self.affected[loss.node].add(ServiceKey(loss.service, loss.datacenter))
         elif tally.loss is None:
             if loss.required_tags:
                 self._required_tags[ServiceKey(loss.service, loss.datacenter)].update(loss.required_tags)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Literal, Self, get_args
 
 from shoal.api.answers.status import FindingAnswer, StatusAnswer
+from shoal.api.facade.excuses import Excuse
 from shoal.api.facade.members import MemberView
 from shoal.api.facade.metric_types import Metric, Sample
 from shoal.api.facade.moments import format_moment
@@ -20,7 +21,7 @@ from shoal.api.facade.status.differences import (
 )
 from shoal.api.facade.status.finding import Finding, Kind, condense, describe_duration, list_names
 from shoal.api.facade.status.outages import Outages
-from shoal.api.facade.status.reachability import PATH_FAULTS, diagnose_members
+from shoal.api.facade.status.reachability import PATH_FAULTS, dead_datacenters, diagnose_members
 from shoal.api.facade.status.report import Problem, Report
 from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
 from shoal.api.facade.status.service_findings import add_consequences, find_problems
@@ -110,12 +111,13 @@ class ClusterStatus:
         findings = yield from gather(add_consequences(services, one) for one in findings)
         findings = [fit_advice(self._node, one, can_reload=self._facade.can_reload) for one in condense(findings)]
 
-        notes = [*self._notes(live, by_name, services), *self._failover_notes(members)]
+        notes = [*self._notes(live, by_name, services), *_excuse_notes(members), *self._failover_notes(members)]
         if not with_services:
             notes.append(SERVICES_HIDDEN)
         statuses = Counter(member.status for member in members)
         states = services.counts()
-        shown_states = [state for state in get_args(ServiceState) if state != "unknown" or states[state]]
+        hidden_states = ("uncounted",) if states["unknown"] else ("uncounted", "unknown")
+        shown_states = [state for state in get_args(ServiceState) if state not in hidden_states]
         return StatusAnswer(
             verdict=_verdict(findings),
             time=format_moment(wall_time()),
@@ -141,7 +143,7 @@ class ClusterStatus:
         """Diagnose the members and services, unless a fault at this node makes them all seem to be down."""
         own = responses.own
         was_rejected = own.has(Kind.NOT_JOINED) and bool(self._node.streams.refusals.latest)
-        service_faults = yield from gather(find_problems(services))
+        service_faults = yield from gather(find_problems(services, dead_datacenters(members)))
         # A cut-off node still runs its own checks, and may be all that its datacenter has.
         local_faults = [finding for finding in service_faults if own_name in finding.members]
         if own.has(Kind.ISOLATED) or was_rejected:
@@ -203,6 +205,12 @@ class ClusterStatus:
         found[Kind.MEMBER_FLAPPING] = bool(self._outages.flapping().difference(self._outages.unreachable()))
         samples = tuple(Sample(float(is_found), {"kind": kind.value}) for kind, is_found in found.items())
         return Metric("shoal_finding", "1 for each problem that this node has found, by kind.", "gauge", samples)
+
+
+def _excuse_notes(members: Sequence[MemberView]) -> Iterator[str]:
+    for excuse, title in ((Excuse.MAINTENANCE, "Down for maintenance"), (Excuse.EPHEMERAL, "Failed, but ephemeral")):
+        if names := [member.name for member in members if member.excuse is excuse]:
+            yield f"{title}: {list_names(names)}."
 
 
 def _verdict(findings: Sequence[Finding]) -> Literal["healthy", "degraded", "critical"]:

@@ -1,13 +1,26 @@
 """The instances of one service in one datacenter, and the verdict that follows from them."""
 
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from enum import Enum, auto
+from typing import Final, Literal, NamedTuple
 
 from shoal.api.facade.service_health import HealthFilter
 from shoal.protocol.catalog.loss import Loss
 
-ServiceState = Literal["passing", "degraded", "down", "unknown", "maintenance"]
-STATES_BEST_FIRST = ("maintenance", "passing", "degraded", "unknown", "down")
+ServiceState = Literal["passing", "degraded", "down", "unknown", "maintenance", "uncounted"]
+STATES_BEST_FIRST = ("uncounted", "maintenance", "passing", "degraded", "unknown", "down")
+ANYWHERE: Final = ""
+"""In place of a datacenter, the whole cluster, for a service that is expected anywhere in it."""
+
+
+class Expected(Enum):
+    """What the operator has said about a service in one datacenter."""
+
+    UNSAID = auto()
+    HERE = auto()
+    ELSEWHERE = auto()
+    """It is expected in other datacenters, or in any. Here it is at worst degraded."""
+    NEVER = auto()
 
 
 class ServiceKey(NamedTuple):
@@ -19,7 +32,7 @@ class ServiceKey(NamedTuple):
 
 @dataclass(slots=True)
 class Tally:
-    """Instances in maintenance count only toward `in_maintenance`. A lost service has one critical instance."""
+    """Instances in maintenance count only toward `in_maintenance`. A lost or missing service has a critical one."""
 
     health: HealthFilter = HealthFilter.USABLE
     """Which instances clients can use."""
@@ -38,6 +51,9 @@ class Tally:
     missing_tags: tuple[str, ...] | None = None
     """The required tags that no usable instance has, or None if the service requires none."""
     loss: Loss | None = None
+    expected: Expected = Expected.UNSAID
+    is_missing: bool = False
+    """Whether it is expected, but has no instance outside maintenance and is not lost."""
 
     @property
     def total(self) -> int:
@@ -55,6 +71,17 @@ class Tally:
         total = self.total
         if not total:
             return "maintenance"
-        if not self.usable or self.missing_tags:
+        if self.expected is Expected.NEVER:
+            return "passing" if self.passing else "uncounted"
+        is_outage = not self.usable or bool(self.missing_tags)
+        if is_outage and self.expected is not Expected.ELSEWHERE:
             return "unknown" if self.is_in_doubt else "down"
         return "passing" if self.passing + self.standby == total else "degraded"
+
+    def expect_here(self, *, is_partial: bool) -> None:
+        """Record that the service is expected in this datacenter, of which this node may have a partial view."""
+        self.expected = Expected.HERE
+        if not self.total:
+            self.critical = 1
+            self.is_missing = True
+            self.is_in_doubt = is_partial

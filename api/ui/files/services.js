@@ -194,10 +194,12 @@ function serviceRow(service, showsDatacenter) {
 function remarkOn(verdict) {
   const { state, summary, requiredTags, counts } = verdict;
   if (verdict.lostAt) return lossNotice(verdict);
-  if (state === NOT_COUNTED) return hint("Status reports the members instead of their metrics service.");
+  if (state === NOT_COUNTED && verdict.id === "shoal") return hint("Status reports the members instead of their metrics service.");
+  if (state === NOT_COUNTED) return hint("It raises no alert: it is not expected here, or only ephemeral members that have failed still list it.");
   const hasInstances = HEALTH.some((status) => counts[status]);
   const hasOnlyWarnings = counts.warning && !counts.passing;
-  if (summary && (state === "unknown" || requiredTags.length || hasOnlyWarnings || !hasInstances)) return make("div", {}, summary);
+  const isDownInMaintenance = state === "down" && !counts.critical;
+  if (summary && (state === "unknown" || requiredTags.length || hasOnlyWarnings || isDownInMaintenance || !hasInstances)) return make("div", {}, summary);
   if (!requiredTags.length) return null;
   const standby = state === "passing" && counts.critical ? " The critical instances are on standby for another role." : "";
   return hint(`Required tags: ${requiredTags.join(", ")}.${standby}`);

@@ -8,7 +8,7 @@ import { readTime } from "./time.js";
 export const SERVICE_STATES = ["down", "unknown", "degraded", "maintenance", "passing"];
 /** A service has the state of its worst datacenter. Maintenance in one does not hide that it passes in another. */
 const WORST_FIRST = ["down", "unknown", "degraded", "passing", "maintenance"];
-/** The state of the agents' own metrics service where all its members are failing. Status reports only the members. */
+/** The state of a service that has no passing instance, but is no problem: see `shoal expect`, for example. */
 export const NOT_COUNTED = "uncounted";
 
 /** Return the identity of a service in a datacenter. */

@@ -57,6 +57,12 @@ def translate_consul(consul: ConsulConfig) -> Translation:
             "enable_local_script_checks has no counterpart. `enable_script_checks` also lets HTTP clients register "
             "scripts, so uncomment it only with `acl`, or if you trust all of them."
         )
+    if "advertise_reconnect_timeout" in values:
+        result.pending["ephemeral"] = True
+        result.notes.append(
+            "advertise_reconnect_timeout: if this host comes and goes, uncomment `ephemeral`. Its failure then raises "
+            "no alert, and it is forgotten after five minutes."
+        )
     translate_definitions(consul, result)
     _list_others(consul.others, result)
     return result

@@ -5,6 +5,7 @@ TRANSLATED: dict[str, type] = {
     for kind, keys in {
         str: """
             node_name datacenter data_dir log_level reconnect_timeout encrypt domain alt_domain
+            advertise_reconnect_timeout
             bind_addr serf_lan advertise_addr client_addr addresses.http addresses.https addresses.dns
             dns_config.node_ttl acl.default_policy acl_default_policy acl_datacenter
             cert_file key_file ca_file ca_path tls_min_version
@@ -72,9 +73,7 @@ NO_COUNTERPART = {
         """addresses ports dns_config http_config limits cache unix_sockets pid_file enable_debug check_update_interval
         check_output_max_size discard_check_output discovery_max_stale default_query_time max_query_time
         disable_anonymous_signature disable_update_check disable_remote_exec disable_http_unprintable_char_filter
-        use_streaming_backend auto_reload_config advertise_reconnect_timeout default_intention_policy""": (
-            "Shoal has no such setting."
-        ),
+        use_streaming_backend auto_reload_config default_intention_policy""": ("Shoal has no such setting."),
     }.items()
     for key in keys.split()
 }

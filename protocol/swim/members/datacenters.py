@@ -35,6 +35,10 @@ class Datacenters:
         """Return whether a member is in another datacenter, in which this node takes nobody for alive."""
         return self.is_remote(id) and not self._find(self.name_of(id), Status.ALIVE)
 
+    def has_alive_member(self, name: str) -> bool:
+        """Return whether a datacenter has a member that is neither suspected nor restarting."""
+        return bool(self._find(name, Status.ALIVE))
+
     def find_behind_link(self, claims: Sequence[Claim]) -> set[MemberId]:
         """Return the accused that a short outage of a link may explain. Some may not be listed yet.
 

@@ -71,7 +71,7 @@ class Alert(msgspec.Struct):
         summary = f"Datacenter {key.datacenter} is down or unreachable"
         if key.service != WHOLE_DATACENTER:
             labels |= {"alertname": SERVICE_ALERT_NAME, "service": key.service}
-            summary = f"Service {key.service} has no passing instance in {key.datacenter}"
+            summary = f"Service {key.service} has no passing instance in {key.datacenter or 'any datacenter'}"
         return cls(labels, {"summary": summary}, outage.started_at, outage.resolved_at)
 
 
@@ -139,11 +139,12 @@ class AlertCourier(Courier):
                     self._queued.set()
 
     def _update(self, member: MemberView) -> None:
-        """Follow a member's status. A suspicion or an unconfirmed failure changes nothing."""
+        """Follow a member's status. A suspicion, or a failure that is unconfirmed or excused, changes nothing."""
         if member.status in (Status.ALIVE, Status.LEFT):
             self._resolve(member.id)
         elif (
             member.status is Status.FAILED
+            and member.excuse is None
             and self._spec.accepts_tags(member.all_tags)
             and not self._firing(member.id)
             and not self._facade.catalog.is_unconfirmed(member.id)

@@ -30,6 +30,16 @@ def series(metric, timeline, instance="a", **labels):
     return raw(metric, values, instance, **labels)
 
 
+def down_seconds(instance, timeline, live_members, datacenter):
+    values = []
+    age_s = 0
+    for state, live in zip(*(one.ljust(MINUTES + 1, one[-1]) for one in (timeline, live_members)), strict=True):
+        is_down = state in "dkl" and live != "0"
+        values.append(str(age_s) if is_down else "stale")
+        age_s = age_s + 60 if is_down else 0
+    return raw("shoal_service_down_seconds", " ".join(values), instance, datacenter=datacenter, service="db")
+
+
 def exporter(instance, timeline, live=3, datacenter="dc1"):
     """Report `db` as (p)assing, (w)arning, (h)alf failing, (d)own, in (m)aintenance, (r)emoved or (l)ost.
 
@@ -42,8 +52,12 @@ def exporter(instance, timeline, live=3, datacenter="dc1"):
 
     counts = zip_longest(timeline, str(live).ljust(len(timeline), str(live)[-1]), fillvalue=timeline[-1])
     live_members = "".join("." if state == "." else count for state, count in counts)
+    site_verdicts = "".join(count if count == "." else str(int(count == "0")) for count in live_members)
     return [
         *series("shoal_datacenter_live_members", live_members, instance, datacenter=datacenter),
+        *series("shoal_datacenter_down", site_verdicts, instance, datacenter=datacenter),
+        *gauge("shoal_service_down", "00010.101", service="db"),
+        *down_seconds(instance, timeline, live_members, datacenter),
         *gauge("shoal_service_instances", "20100.010", service="db", health="passing"),
         *gauge("shoal_service_instances", "02000.000", service="db", health="warning"),
         *gauge("shoal_service_instances", "00120.211", service="db", health="critical"),
@@ -56,17 +70,19 @@ def failed(member, timeline="1", instance="a", **labels):
     return series("shoal_member_failed", timeline, instance, member=member, **labels)
 
 
-def members(instance, **timelines):
+def members(instance, oldest="1", **timelines):
     """Return the series of a scraped agent that counts its members by status."""
     inputs = series("shoal_awareness", "0", instance) + series("up", "1", instance)
+    inputs += series("shoal_members_excused", "0", instance) + series("shoal_oldest_member_hash", oldest, instance)
     for status, timeline in ({"failed": "0", "left": "0"} | timelines).items():
         inputs += series("shoal_members", timeline, instance, status=status)
     return inputs
 
 
-FAILED = series("shoal_members", "1", status="failed")
+FAILED = series("shoal_members", "1", status="failed") + series("shoal_members_excused", "0")
 B_FAILED = FAILED + failed("b", datacenter="dc1")
-B_UNSCRAPED = series("up", "0", "b", node="b")
+B_DOWN = series("up", "0", "b", node="b")
+B_UNSCRAPED = B_DOWN + series("shoal_live_peer", "1", member="b")
 PARTIAL = series("shoal_view_partial", "1")
 NODE_CHECK = series("shoal_datacenter_failing_node_checks", "1", datacenter="dc1")
 LATE = [
@@ -78,7 +94,7 @@ ALERTS = {
     Kind.ISOLATED: ("NodeIsolated", series("shoal_isolated", "1") + PARTIAL + FAILED),
     Kind.NOT_JOINED: ("NotJoined", PARTIAL),
     Kind.NOT_SYNCED: ("NotSynced", PARTIAL),
-    Kind.MEMBER_FAILED: ("MemberFailed", B_FAILED + B_UNSCRAPED + exporter("a", "o")),
+    Kind.MEMBER_FAILED: ("MemberFailed", B_FAILED + B_DOWN + exporter("a", "o")),
     Kind.MEMBER_FLAPPING: ("MemberFlapping", []),
     Kind.ADDRESS_UNREACHABLE: ("AddressUnreachable", []),
     Kind.ADDRESS_CONFLICT: ("AddressConflict", []),
@@ -86,7 +102,7 @@ ALERTS = {
     Kind.SMALL_MTU: ("PathFaulty", []),
     Kind.SERVICE_DOWN: ("ServiceDown", exporter("a", "d") + exporter("b", "d")),
     Kind.SERVICE_LOST: ("ServiceDown", exporter("a", "l") + exporter("b", "l")),
-    Kind.DATACENTER_DOWN: ("DatacenterDown", B_FAILED + B_UNSCRAPED + exporter("a", "k", live=0)),
+    Kind.DATACENTER_DOWN: ("DatacenterDown", B_FAILED + B_DOWN + exporter("a", "k", live=0)),
     Kind.SERVICE_DEGRADED: ("ServiceDegraded", exporter("a", "h") + exporter("b", "h")),
     Kind.NODE_CHECK_FAILING: ("NodeCheckFailing", NODE_CHECK + exporter("a", "o")),
     Kind.ROTATION_UNFINISHED: ("KeyChangeStuck", series("shoal_cluster_keys", "2")),
@@ -126,9 +142,9 @@ SCENARIOS = {
     "recovery": (exporter("a", "pdddp") + exporter("b", "pdddp"), {"ServiceDown": "00110"}),
     "exporter dies": (exporter("a", "d.") + exporter("b", "d") + exporter("c", "...d"), DOWN),
     "all exporters are replaced": (exporter("a", "dd.") + exporter("b", "......d"), DOWN),
-    "datacenter of older releases dies": (
-        exporter("a", "p.") + exporter("b", "..k", live=0) + failed("a", "..1", "b"),
-        {"ServiceDown": "0001", "MemberFailed": "0001"},
+    "exporters are older than the rules": (
+        series("shoal_datacenter_live_members", "3", datacenter="dc1"),
+        {"ServicesNotMonitored": "0" * 10 + "1"},
     ),
     "datacenter dies during an outage": (
         exporter("a", "ddk", live="330") + failed("b", "..1", datacenter="dc1"),
@@ -147,8 +163,8 @@ SCENARIOS = {
         + failed("b", "111.", datacenter="dc1")
         + exporter("a", "p", datacenter="dc2")
         + members("a", alive="1", failed="1110")
-        + B_UNSCRAPED,
-        {"DatacenterDown": "0" + "1" * 11 + "0", "MemberNotScraped": "0" * 8 + "1"},
+        + B_DOWN,
+        {"DatacenterDown": "0" + "1" * 11 + "0"},
     ),
     "token loses service:read": (exporter("a", "dd."), DOWN),
     "only exporter is not scraped": (
@@ -156,12 +172,6 @@ SCENARIOS = {
         DOWN | {"MemberNotScraped": "0" * 7 + "1"},
     ),
     "newest exporter is briefly the only trusted one": (exporter("a", "k") + exporter("b", "..r", live="3343"), DOWN),
-    "required tag is missing, and one exporter is older": (
-        exporter("a", "p")
-        + exporter("b", "h")
-        + series("shoal_service_missing_tags", "1", datacenter="dc1", service="db"),
-        DOWN,
-    ),
     "crash loop": (exporter("a", "pd" * 15), {"ServiceFlapping": "0" * 13 + "1"}),
     "long outage is no crash loop": (exporter("a", "d" * 9 + "p"), {"ServiceDown": "0" + "1" * 8 + "0"}),
     "new exporter never knew the dead hosts": (exporter("a", "k") + exporter("b", "..r"), DOWN),
@@ -179,10 +189,17 @@ SCENARIOS = {
     ),
     "live member is not scraped": (B_UNSCRAPED + exporter("a", "d"), DOWN | {"MemberNotScraped": "000001"}),
     "one is dead and another is not scraped": (
-        B_FAILED + B_UNSCRAPED + series("up", "0", "c", node="c"),
+        B_FAILED + B_DOWN + series("up", "0", "c", node="c") + series("shoal_live_peer", "1", member="c"),
         {"MemberFailed": "01", "MemberNotScraped": "000001"},
     ),
-    "old and new exporters name one member": (B_FAILED + failed("b", instance="c"), {"MemberFailed": "01"}),
+    "only one exporter knows an excuse": (
+        failed("b", instance="c", datacenter="dc1")
+        + B_FAILED
+        + series("shoal_member_excused", "1", datacenter="dc1", member="b", reason="maintenance"),
+        {},
+    ),
+    "outdated list has a live member's former address": (B_UNSCRAPED + series("up", "1", "c", node="b"), {}),
+    "oldest hosts are replaced one after another": (members("a", "123456789") + members("b", "234567899"), {}),
     "the other side of a cut names live members": (
         exporter("a", "p") + exporter("b", "k", live=0) + failed("a", instance="b", datacenter="dc1"),
         {},
@@ -192,7 +209,7 @@ SCENARIOS = {
         {"MemberFailed": "0001", "Alone": "0" * 7 + "1"},
     ),
     "partition long after a scale-down": (
-        members("a", alive="2" * 6 + "1", left="3") + members("b", alive="2", left="3"),
+        members("a", alive="2", left="3") + members("b", "1" * 6 + "2", alive="2", left="3"),
         {"Partition": "0" * 8 + "1"},
     ),
     "member that raised a cluster's alert is not scraped": (
@@ -204,7 +221,7 @@ SCENARIOS = {
         {"StateNotStored": "01110"},
     ),
     "dead static target": (B_FAILED + series("up", "0", "b"), {"MemberFailed": "01"}),
-    "dead host among older releases": (FAILED + B_UNSCRAPED, {"MemberFailed": "01"}),
+    "dead host that no exporter names": (FAILED + B_DOWN, {"MemberFailed": "01"}),
     "another job's target": (series("up", "0", job="web") + series("shoal_awareness", "0"), {}),
     "no exporter is scraped": (
         series("shoal_exported_datacenters", "0") + series("shoal_view_partial", "0"),
@@ -234,7 +251,7 @@ OTHER_ALERTS = {
     "ServiceFlapping": exporter("a", "p") + exporter("b", "d"),
     "ServicesNotMonitored": SCENARIOS["no exporter is scraped"][0],
     "MemberNotScraped": B_UNSCRAPED,
-    "Partition": members("a", alive="1") + members("b", alive="1"),
+    "Partition": members("a", "1", alive="1") + members("b", "2", alive="1"),
     "ViewsDiffer": series("shoal_members", "2", status="alive") + series("shoal_members_agreeing", "1"),
     "Alone": series("shoal_members", "21", status="alive"),
     "NodeDoubtsItself": series("shoal_awareness", "3"),

@@ -26,4 +26,5 @@ def describe_cluster(
     agent.answer("GET /v1/cluster/targets", targets)
     agent.answer("GET /v1/cluster/members", listing(*members))
     agent.answer("GET /v1/cluster/status", {"security": {"acl": acl, "operator_key": operator_key}})
+    agent.answer("GET /v1/agent/servers", ["10.0.0.1:7946"])
     agent.answer("GET /v1/cluster/keys", {"error": "Permission denied"}, 403)

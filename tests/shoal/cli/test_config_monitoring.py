@@ -55,7 +55,8 @@ def mentions(sentences: list[str], text: str) -> bool:
 def test_open_cluster_gets_a_job_without_credentials(run: Run, directory: Path) -> None:
     report = generate(run)
     assert report["files"] == dict.fromkeys(("prometheus.yml", *SHIPPED), "created")
-    assert report["warnings"] == []
+    [warning] = report["warnings"]
+    assert "depends on the addresses of n1, n2" in warning
     assert not mentions(report["steps"], "token")
     assert mentions(report["steps"], "receivers")
     assert yaml.safe_load((directory / "prometheus.yml").read_text())["rule_files"] == ["alerts.yml"]
@@ -90,7 +91,30 @@ def test_secured_cluster_gets_credentials_everywhere_but_no_secret(run: Run, age
     assert "very-secret" not in result.output + str(snapshot(directory))
     assert {asked.method for asked in agent.asked} == {"GET"}
     assert "shoal token create --cluster" in result.stdout
-    assert result.stderr == ""
+    assert "cleartext" not in result.stderr
+
+
+def source_urls(directory: Path) -> list[str]:
+    return [one["url"].removesuffix("/v1/cluster/targets") for one in read_job(directory)["http_sd_configs"]]
+
+
+def test_given_addresses_replace_those_of_hosts(run: Run, directory: Path) -> None:
+    report = generate(run, "--discovery-address", "shoal-http.default.svc", "--discovery-address", "[::1]:1")
+    assert report["warnings"] == []
+    assert source_urls(directory) == ["http://shoal-http.default.svc:4646", "http://[::1]:1"]
+    assert run("config", "monitoring", "--discovery-address", "http://x/").exit_code == 2
+
+
+@pytest.mark.parametrize("status", [200, 403])
+def test_seeds_name_replaces_the_addresses_if_an_agent_accepts_it(run: Run, agent: FakeAgent, directory, status):
+    port = agent.url.rpartition(":")[2]
+    describe_cluster(agent, [target(1) | {"targets": [f"10.0.0.1:{port}"]}])
+    agent.answer("GET /v1/agent/servers", ["10.0.0.1:7946", "localhost:7946"])
+    agent.answer("GET /livez", {}, status)
+    warnings = generate(run)["warnings"]
+    pinned = [] if status == 200 else [f"http://10.0.0.1:{port}"]
+    assert source_urls(directory) == [f"http://localhost:{port}", *pinned]
+    assert mentions(warnings, "no agent responded at localhost") == bool(pinned)
 
 
 @pytest.mark.parametrize(

@@ -46,9 +46,9 @@ class Outage:
 OUTAGES: dict[str, Outage] = {}
 
 
-def outage(*alerts, hosts=THREE_HOSTS, duration_s=QUIET_S):
+def outage(*alerts, hosts=THREE_HOSTS, duration_s=QUIET_S, registry=OUTAGES):
     def add(script):
-        OUTAGES[script.__name__] = Outage(script, alerts, hosts, duration_s)
+        registry[script.__name__] = Outage(script, alerts, hosts, duration_s)
         return script
 
     return add

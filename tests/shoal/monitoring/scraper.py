@@ -7,6 +7,7 @@ theirs only after a delay, and those of a Prometheus that has stopped never do.
 
 from collections import defaultdict
 from itertools import count
+from typing import NamedTuple
 
 import trio
 
@@ -23,14 +24,21 @@ CLUSTER_LABEL = "c1"
 STALE = "stale"
 
 
+class Target(NamedTuple):
+    node: str
+    address: str
+
+
 class Scraper:
     """One Prometheus that discovers its targets through the first two machines. It keeps the metrics in `names`."""
 
     def __init__(self, machines: list[Machine], interval_s: int, names: set[str]) -> None:
         self.interval_s = interval_s
-        self._machines = {machine.name: machine for machine in machines}
+        self.sources = {machine.name: lambda machine=machine: machine for machine in machines[:2]}
+        """Returns the machine that each URL leads to."""
+        self._machines = machines
         self._names = names
-        self._listed_by = {machine: set() for machine in machines[:2]}
+        self._listed_by = {}
         """The latest list of targets from each source."""
         self._samples = defaultdict(dict)
         """Values by series and step."""
@@ -39,7 +47,7 @@ class Scraper:
         self._scraped_at = {}
 
     def offset_s(self, host: str) -> int:
-        return list(self._machines).index(host) * OFFSET_S % self.interval_s
+        return [machine.name for machine in self._machines].index(host) * OFFSET_S % self.interval_s
 
     async def run(self) -> None:
         started_at = trio.current_time()
@@ -48,39 +56,42 @@ class Scraper:
             if now % DISCOVERY_S == 0:
                 await self._discover()
             targets = set().union(*self._listed_by.values())
-            for host in self._machines:
-                if host in targets and now % self.interval_s == self.offset_s(host):
-                    await self._scrape(host, now)
-                elif host not in targets and now >= self._scraped_at.get(host, 0) + LINGER_INTERVALS * self.interval_s:
-                    self._store(host, now, {})
+            for target in sorted(targets | self._scraped_at.keys()):
+                if target in targets and now % self.interval_s == self.offset_s(target.node):
+                    await self._scrape(target, now)
+                elif target not in targets and now >= self._scraped_at[target] + LINGER_INTERVALS * self.interval_s:
+                    self._store(target, now, {})
 
     async def _discover(self) -> None:
-        for source in self._listed_by:
+        for url, resolve in self.sources.items():
+            source = resolve()
             if source.is_running and (reply := await source.http("/v1/cluster/targets")).status == 200:
-                self._listed_by[source] = {group["labels"]["__meta_shoal_node"] for group in reply.json()}
+                groups = reply.json()
+                self._listed_by[url] = {Target(one["labels"]["__meta_shoal_node"], *one["targets"]) for one in groups}
 
-    async def _scrape(self, host: str, now: int) -> None:
-        machine = self._machines[host]
-        self._scraped_at[host] = now
+    async def _scrape(self, target: Target, now: int) -> None:
+        *_, machine = (one for one in self._machines if target.address.startswith(f"{one.address}:"))
+        self._scraped_at[target] = now
         if not machine.is_running:
             delay_s = 0 if machine.interface.is_up else SCRAPE_TIMEOUT_S
-            self._store(host, now + delay_s, {"up": "0"})
+            self._store(target, now + delay_s, {"up": "0"})
             return
         reply = await machine.http("/metrics")
         assert reply.status == 200
         lines = (line for line in reply.body.decode().splitlines() if not line.startswith("#"))
-        self._store(host, now, {"up": "1"} | dict(line.rsplit(" ", 1) for line in lines))
+        self._store(target, now, {"up": "1"} | dict(line.rsplit(" ", 1) for line in lines))
 
-    def _store(self, host: str, now: int, values: dict[str, str]) -> None:
-        target_labels = f'job="shoal",cluster="{CLUSTER_LABEL}",instance="{host}:4646",node="{host}"'
+    def _store(self, target: Target, now: int, values: dict[str, str]) -> None:
+        target_labels = f'job="shoal",cluster="{CLUSTER_LABEL}",instance="{target.address}",node="{target.node}"'
         stored = {}
         for series, value in values.items():
             name, _, labels = series.removesuffix("}").partition("{")
             if name in self._names:
-                stored[f"{name}{{{target_labels},{labels}}}"] = value
-        for series in self._current[host] | stored.keys():
+                labels = labels.replace('datacenter="",', "")  # Prometheus drops an empty label
+                stored[f"{name}{{{target_labels},{labels}}}"] = f"{float(value):f}"
+        for series in self._current[target] | stored.keys():
             self._samples[series][now // STEP_S] = stored.get(series, STALE)
-        self._current[host] = set(stored)
+        self._current[target] = set(stored)
 
     def input_series(self) -> list[dict[str, str]]:
         return [

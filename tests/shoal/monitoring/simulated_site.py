@@ -1,6 +1,7 @@
 """Runs an outage on simulated nodes, and records their scrapes."""
 
 import re
+from pathlib import Path
 from unittest.mock import patch
 
 import trio
@@ -12,13 +13,11 @@ from shoal.simulations.operations import Cluster, simulate
 from tests.shoal.monitoring.outages import Outage
 from tests.shoal.monitoring.scraper import Scraper
 from tests.shoal.monitoring.site import Site
-from tools.pages.metrics_page import RULES
 
 WARM_UP_S = 120
 """From the start of the recording to `Site.begin`."""
 SLACK_S = {15: 0, 60: 120}
 """The scrape intervals, and how much later an alert may come with each."""
-METRICS = {"up", *re.findall(r"shoal_\w+", RULES.read_text())}
 
 
 class SimulatedSite(Site):
@@ -70,19 +69,46 @@ class SimulatedSite(Site):
     async def restart_prometheus_with_revoked_token(self):
         self._scraping.cancel()
 
+    async def add_agent(self, **settings):
+        await add_agent(self._cluster, **settings)
 
-def record(outage: Outage) -> dict[int, list[dict[str, str]]]:
-    """Return the input series of a promtool test for each scrape interval."""
+    async def add_program(self, service, **settings):
+        program = self._cluster.create(**settings)
+        program.services = [service]
+        with patch("shoal.node.startup.CAPABILITIES", CAPABILITIES):
+            await program.start(join=self._cluster.running)
+
+    async def expect(self, name, **body):
+        await self.call("n1", "PUT", f"/v1/cluster/expectations/{name}", body)
+
+    def split(self, *side):
+        self._cluster.links.split(*side)
+
+    def discover_by_name(self):
+        """Replace the pinned addresses with a name that always leads to a running agent. Call this first."""
+        for scraper in self._scrapers:
+            scraper.sources = {"name": lambda: self._cluster.running[0]}
+
+
+async def add_agent(cluster, address_of="", **settings):
+    machine = cluster.create(offer_metrics=True, **settings)
+    machine.services = []
+    if address_of:
+        machine.renumber(cluster[address_of].address)
+    await machine.start(join=cluster.running)
+    await offer_metrics(machine.node.facade, machine.node.config, Address(machine.address, 4646), None)
+
+
+def record(outage: Outage, rule_files: list[Path]) -> dict[int, list[dict[str, str]]]:
+    """Return the input series that some rules read, as in a promtool test, for each scrape interval."""
+    metrics = {"up", *(name for file in rule_files for name in re.findall(r"shoal_\w+", file.read_text()))}
 
     async def script(cluster):
         for datacenter in outage.datacenters:
-            machine = cluster.create(datacenter=datacenter, offer_metrics=True)
-            machine.services = []
-            await machine.start(join=cluster.running)
-            await offer_metrics(machine.node.facade, machine.node.config, Address(machine.address, 4646), None)
+            await add_agent(cluster, datacenter=datacenter)
         await cluster.converge()
 
-        scrapers = [Scraper(cluster.machines, interval_s, METRICS) for interval_s in SLACK_S]
+        scrapers = [Scraper(cluster.machines, interval_s, metrics) for interval_s in SLACK_S]
         with trio.move_on_after(WARM_UP_S + outage.duration_s + max(SLACK_S.values())):
             async with trio.open_nursery() as nursery:
                 await outage.script(SimulatedSite(cluster, scrapers, nursery))

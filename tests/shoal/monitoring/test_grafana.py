@@ -48,13 +48,15 @@ def agent(when=ALWAYS, **labels):
 
 
 def datacenter(name="dc1", live=3, when=ALWAYS):
-    return series("shoal_datacenter_live_members", live, when, datacenter=name)
+    verdict = series("shoal_datacenter_down", int(not live), when, datacenter=name)
+    return series("shoal_datacenter_live_members", live, when, datacenter=name) + verdict
 
 
 def service(name, passing, critical, failing=0, missing_tags=None, datacenter="dc1", when=ALWAYS):
     labels = {"service": name, "datacenter": datacenter}
     counts = {"passing": passing, "warning": 0, "critical": critical, "maintenance": 0}
     found = series("shoal_service_failing_nodes", failing, when, **labels)
+    found += series("shoal_service_down", int(not passing or bool(missing_tags)), when, **labels)
     for health, count in counts.items():
         found += series("shoal_service_instances", count, when, health=health, **labels)
     if missing_tags is not None:
@@ -109,8 +111,9 @@ def check(tmp_path, inputs, expectations):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_example_is_the_shipped_dashboard():
-    assert (ROOT / "examples" / "grafana.json").read_bytes() == (SHIPPED / "grafana.json").read_bytes()
+@pytest.mark.parametrize("name", ["alerts.yml", "grafana.json"])
+def test_example_links_to_the_shipped_file(name):
+    assert (ROOT / "examples" / name).resolve() == SHIPPED / name
 
 
 @pytest.mark.parametrize("title", STATS)

@@ -1,18 +1,22 @@
 """Replays the scrapes of simulated outages through the shipped rules, in the newest and the oldest promtool."""
 
 import json
+from itertools import product
 
 import pytest
 
+from shoal.benchmarks.release import commit_of, is_in_history
 from tests.clients.client_process import find_program
+from tests.shoal.monitoring.elastic_outages import ELASTIC_OUTAGES
 from tests.shoal.monitoring.outages import OUTAGES, Alert, Outage
 from tests.shoal.monitoring.scraper import CLUSTER_LABEL, STEP_S
 from tests.shoal.monitoring.simulated_site import SLACK_S, WARM_UP_S, record
-from tests.support import programs
+from tests.support import ROOT, programs
 from tools.pages.metrics_page import RULES
 
 pytestmark = pytest.mark.slow
 
+PREVIOUS_RELEASE = "0.6.0"
 EVALUATION_S = 15
 FIRING = 'ALERTS{alertstate="firing"}'
 
@@ -25,7 +29,7 @@ def selector(alert: Alert) -> str:
 
 def violations(alert: Alert, end_s: int, slack_s: int):
     """Yield queries that must return nothing. A time that is out of range appears in promtool's output."""
-    times = f"(timestamp({selector(alert)}) - {WARM_UP_S})[1h:{EVALUATION_S}s]"
+    times = f"(timestamp({selector(alert)}) - {WARM_UP_S})[2h:{EVALUATION_S}s]"
     fired_at = f"min_over_time({times})"
     resolved_at = f"max_over_time({times}) + {EVALUATION_S}"
     earliest, latest = alert.fires
@@ -38,7 +42,7 @@ def violations(alert: Alert, end_s: int, slack_s: int):
 def promtool_test(outage: Outage, interval_s: int, inputs: list[dict[str, str]]) -> dict:
     slack_s = SLACK_S[interval_s]
     end_s = outage.duration_s + slack_s
-    expected = {f"last_over_time({FIRING}[1h])": [{"labels": selector(alert), "value": 1} for alert in outage.alerts]}
+    expected = {f"last_over_time({FIRING}[2h])": [{"labels": selector(alert), "value": 1} for alert in outage.alerts]}
     for alert in outage.alerts:
         expected |= {query: [] for query in violations(alert, end_s, slack_s)}
     checks = [
@@ -48,14 +52,28 @@ def promtool_test(outage: Outage, interval_s: int, inputs: list[dict[str, str]])
     return {"interval": f"{STEP_S}s", "input_series": inputs, "promql_expr_test": checks}
 
 
+def replay(directory, outage, rule_files):
+    promtools = find_program("promtool"), find_program("promtool-2.42")
+    tests = [promtool_test(outage, interval_s, inputs) for interval_s, inputs in record(outage, rule_files).items()]
+    path = directory / "test.yml"
+    for rules, promtool in product(rule_files, promtools):
+        suite = {"rule_files": [str(rules)], "evaluation_interval": f"{EVALUATION_S}s", "tests": tests}
+        path.write_text(json.dumps(suite))
+        tested = programs.run(promtool, "test", "rules", path)
+        assert tested.returncode == 0, f"{promtool} {rules}\n{tested.stdout}{tested.stderr}"
+
+
 @pytest.mark.parametrize("name", OUTAGES)
 def test_outage_raises_its_alerts_and_no_other(tmp_path, name):
-    promtools = find_program("promtool"), find_program("promtool-2.42")
-    outage = OUTAGES[name]
-    tests = [promtool_test(outage, interval_s, inputs) for interval_s, inputs in record(outage).items()]
-    path = tmp_path / "test.yml"
-    path.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{EVALUATION_S}s", "tests": tests}))
+    """The rules of the previous release must raise the same, because users upgrade their agents first."""
+    rule_files = [RULES]
+    if is_in_history(PREVIOUS_RELEASE):
+        shown = programs.run("git", "show", f"{commit_of(PREVIOUS_RELEASE)}:shoal/monitoring/alerts.yml", cwd=ROOT)
+        rule_files.append(tmp_path / "previous.yml")
+        rule_files[-1].write_text(shown.stdout)
+    replay(tmp_path, OUTAGES[name], rule_files)
 
-    for promtool in promtools:
-        tested = programs.run(promtool, "test", "rules", path)
-        assert tested.returncode == 0, promtool + tested.stdout + tested.stderr
+
+@pytest.mark.parametrize("name", ELASTIC_OUTAGES)
+def test_elastic_fleet_raises_its_alerts_and_no_other(tmp_path, name):
+    replay(tmp_path, ELASTIC_OUTAGES[name], [RULES])

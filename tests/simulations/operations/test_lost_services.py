@@ -5,6 +5,8 @@ from functools import partial
 import pytest
 import trio
 
+from shoal.api.facade.definition import read_definition
+from shoal.node.config.config import Definitions
 from shoal.node.runtime.scheduler import run_job
 from shoal.node.services import loss_records
 from shoal.simulations.operations import simulated
@@ -342,3 +344,23 @@ async def test_crash_loop_does_not_push_out_an_operators_dismissal(cluster, monk
         await n2.start(join=[n1])
         await trio.sleep(SPREAD_S)
     await _expect(cluster)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@simulated(nodes=2)
+async def test_removing_the_definition_retires_a_reaped_service(cluster, restarts):
+    service, checks, _ = read_definition({"name": "db", "checks": [REAPED | {"status": "passing"}]})
+    machine = cluster.create()
+    machine.services = []
+    machine.definitions = Definitions((service,), tuple(checks))
+    await machine.start(cluster.running)
+    await machine.node.register("other", checks=[REAPED])
+    await machine.node.heartbeat("other")
+    await trio.sleep(REAP_S)
+    await _expect(cluster, "db", "other")
+    if restarts:
+        machine.definitions = Definitions()
+        await machine.restart()
+    else:
+        assert await machine.node.services.configure(Definitions()) == ("service db: retired",)
+    await _expect(cluster, "other")

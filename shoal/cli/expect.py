@@ -1,0 +1,70 @@
+"""The `expect` command."""
+
+import click
+
+from shoal.api.answers.services import ExpectationAnswer
+from shoal.cli.completion import complete_services
+from shoal.cli.output import print_json, print_table, print_text
+from shoal.cli.session import Session, agent_command
+
+
+@click.command()
+@click.argument("name", metavar="[NAME]", required=False, shell_complete=complete_services)
+@click.option(
+    "--datacenter", "datacenters", metavar="NAME", multiple=True, help="Expect it in this datacenter. Repeatable."
+)
+@click.option("--anywhere", is_flag=True, help="Expect it in at least one datacenter.")
+@click.option("--never", is_flag=True, help="Raise no alerts for it. NAME may end in * to match a prefix.")
+@click.option("--clear", is_flag=True, help="Remove the expectation.")
+@agent_command
+def expect(
+    session: Session, name: str | None, datacenters: tuple[str, ...], anywhere: bool, never: bool, clear: bool
+) -> None:
+    """Say where the service NAME must be running, or list what is expected.
+
+    An expected service without a usable instance is down, even if it was deregistered, its host left cleanly or all its
+    instances are in maintenance. Its required tags apply in the same places. Elsewhere it is at worst degraded.
+
+    By default, it is expected in the agent's datacenter. The setting belongs to the cluster, replaces any earlier one
+    for that name, and does not affect lookups. With --acl, a change needs an admin token.
+
+    \b
+    Examples:
+      shoal expect web
+      shoal expect web --datacenter dc1 --datacenter dc2
+      shoal expect pg --anywhere
+      shoal expect 'job-*' --never
+      shoal expect web --clear
+      shoal expect
+    """
+    option_count = sum(map(bool, (datacenters, anywhere, never, clear)))
+    if option_count > 1:
+        raise click.UsageError("pass only one of --datacenter, --anywhere, --never and --clear")
+    if name == "":
+        raise click.BadParameter("the service name must not be empty", param_hint="NAME")
+    if name is None and option_count:
+        raise click.UsageError("name a service")
+    if name is None:
+        _list(session)
+    elif clear:
+        session.report(session.client.clear_expectation(name), f"cleared the expectation for {name}")
+    else:
+        where = "anywhere" if anywhere else "never" if never else "datacenters"
+        answer = session.client.expect(name, where, datacenters or None)
+        session.report(answer, f"{answer['service']} is expected {_describe(answer)}")
+
+
+def _list(session: Session) -> None:
+    expectations = session.client.expectations()["expectations"]
+    if session.as_json:
+        print_json(expectations)
+    elif expectations:
+        print_table(("Service", "Expected"), [(one["service"], _describe(one)) for one in expectations])
+    else:
+        print_text("no expectations are set")
+
+
+def _describe(expectation: ExpectationAnswer) -> str:
+    if expectation["where"] == "never":
+        return "nowhere, and raises no alerts"
+    return f"in {', '.join(expectation['datacenters'])}" if expectation["datacenters"] else expectation["where"]

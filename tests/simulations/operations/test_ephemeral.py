@@ -1,0 +1,126 @@
+"""An ephemeral member fails like any other, but only the loss of a service or a site is a problem."""
+
+import pytest
+import trio
+
+from shoal.simulations.operations import simulated
+
+pytestmark = pytest.mark.slow
+
+VERDICT_S = 30
+FORGOTTEN_S = 330
+
+
+async def add(cluster, *services, **settings):
+    machine = cluster.create(ephemeral=True, **settings)
+    machine.services = list(services)
+    await machine.start(cluster.running)
+    await cluster.converge()
+    await trio.sleep(2)
+    return machine
+
+
+async def findings(cluster):
+    """Return what every running node finds."""
+    found = set()
+    for machine in cluster.running:
+        status = await machine.status()
+        found.add(tuple((one["kind"], *one["services"]) for one in status["findings"]))
+    [agreed] = found
+    return list(agreed)
+
+
+@pytest.mark.parametrize("end", ["crash", "lose"])
+@simulated(nodes=3)
+async def test_failure_is_reported_but_degrades_nothing_and_is_forgotten(cluster, end):
+    n1 = cluster["n1"]
+    victim, survivor = await add(cluster, "app"), await add(cluster, "app")
+    await getattr(victim, end)()
+    await trio.sleep(VERDICT_S)
+    assert n1.statuses()[victim.name] == "failed"
+    assert await findings(cluster) == []
+    assert f"Failed, but ephemeral: {victim.name}." in (await n1.status())["notes"]
+
+    await survivor.leave()  # which retires the service
+    await trio.sleep(VERDICT_S)
+    assert await findings(cluster) == []
+    await trio.sleep(FORGOTTEN_S)
+    assert [set(machine.statuses()) for machine in cluster.running] == [{"n1", "n2", "n3"}] * 3
+    assert await findings(cluster) == []
+
+
+@pytest.mark.parametrize("count", [1, 2])
+@simulated(nodes=3)
+async def test_last_instance_stays_lost_through_the_replacement_of_every_host(cluster, count):
+    old = cluster.machines[:]
+    for victim in [await add(cluster, "app") for _ in range(count)]:
+        await victim.lose()
+    await trio.sleep(VERDICT_S)
+    assert await findings(cluster) == [("service-lost", "app")]
+    for machine in old:
+        await add(cluster)
+        await machine.leave()
+    await trio.sleep(FORGOTTEN_S)
+    assert await findings(cluster) == [("service-lost", "app")]
+    await add(cluster, "app")
+    assert await findings(cluster) == []
+
+
+@simulated(nodes=3)
+async def test_return_ends_the_loss_even_after_the_member_was_forgotten(cluster):
+    victim = await add(cluster, "app")
+    await victim.lose()
+    await trio.sleep(VERDICT_S + FORGOTTEN_S)
+    await victim.start()
+    await cluster.converge()
+    await victim.node.deregister("app")
+    await trio.sleep(VERDICT_S)
+    assert await findings(cluster) == []
+
+
+@simulated(nodes=3)
+async def test_dead_site_stays_down_until_it_has_a_host_again(cluster):
+    site = [await add(cluster, "app", datacenter="dc2") for _ in range(2)]
+    for machine in site:
+        await machine.lose()
+    await trio.sleep(3 * FORGOTTEN_S)
+    await cluster["n2"].restart()
+    await add(cluster)
+    await trio.sleep(3 * VERDICT_S)
+    assert await findings(cluster) == [("datacenter-down", "app")]
+    await add(cluster, "app", datacenter="dc2")
+    assert await findings(cluster) == []
+    await trio.sleep(FORGOTTEN_S)
+    assert not any(machine.name in one.statuses() for machine in site for one in cluster.running)
+
+
+@simulated(nodes=3)
+async def test_member_that_does_not_return_from_a_power_cut_loses_its_service(cluster):
+    survivors = cluster.machines[:]
+    await add(cluster, "app")
+    await trio.sleep(VERDICT_S)
+    for machine in cluster.machines:
+        await machine.lose()
+    async with trio.open_nursery() as nursery:
+        for machine in survivors:
+            nursery.start_soon(machine.start)
+    await trio.sleep(3 * VERDICT_S)
+    assert await findings(cluster) == [("service-lost", "app")]
+    await trio.sleep(FORGOTTEN_S)
+    assert "n4" not in cluster["n1"].statuses()
+    assert await findings(cluster) == [("service-lost", "app")]
+
+
+@pytest.mark.parametrize("side", [("n1",), ("n1", "n2", "n3")])
+@simulated(nodes=6, ephemeral=True)
+async def test_long_split_heals_and_leaves_no_loss(cluster, side):
+    cluster.links.split(*side)
+    await trio.sleep(1_800)
+    assert set(cluster["n6"].statuses()).isdisjoint(side)
+    cluster.links.heal()
+    await cluster.converge(300)
+    await trio.sleep(2 * VERDICT_S)
+    assert await findings(cluster) == []
+    await cluster["n1"].leave()
+    await trio.sleep(VERDICT_S)
+    assert await findings(cluster) == []
