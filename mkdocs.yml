@@ -74,6 +74,7 @@ nav:
       - Set up a production cluster: production.md
       - Monitoring: monitoring.md
       - Running a cluster: machines.md
+      - Autoscaling: autoscaling.md
       - Several datacenters: datacenters.md
       - Packages and containers: deploy.md
       - Recipes for Nomad, Terraform and Compose: recipes.md

@@ -292,12 +292,16 @@ groups:
           summary: "{{ $labels.instance }} is isolated from its cluster"
           runbook: "Check the node's network and firewall. If its peers are gone for good, add a node, or run `shoal force-leave NODE` on it for each of them."
       # The sides of a partition disagree about who the oldest live member is. While the oldest hosts are replaced one
-      # after another, scrapes disagree too, but about ever different members.
+      # after another, scrapes disagree too, but about ever different members. It resolves once all agree.
       - alert: ShoalPartition
         expr: >
           min by (job, cluster) (shoal:oldest_member) != max by (job, cluster) (shoal:oldest_member)
           and min by (job, cluster) (shoal:oldest_member) == min by (job, cluster) (shoal:oldest_member offset 1m)
-          or ignoring (alertname) shoal:held_alerts{alertname="ShoalPartition"}
+          or ignoring (alertname) (
+            shoal:firing_alerts{alertname="ShoalPartition"}
+            and on (job, cluster) min by (job, cluster) (shoal_oldest_member_hash) != max by (job, cluster) (shoal_oldest_member_hash)
+            or shoal:held_alerts{alertname="ShoalPartition"}
+          )
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -331,9 +335,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} sees no other member as alive"
           runbook: "Check the node's network first. If its former peers are gone for good, run `shoal join ADDRESS` on it with the address of a live member."
+      # Only responses lower the score, so it means nothing on a node without peers.
       - alert: ShoalNodeDoubtsItself
         expr: >
-          shoal_awareness >= 3 unless on (job, cluster, instance) shoal_isolated == 1
+          shoal_awareness >= 3
+          unless on (job, cluster, instance) (shoal_isolated == 1 or shoal_members{status="alive"} == 1)
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalNodeDoubtsItself"}
         for: 2m
         labels: {severity: warning}

@@ -32,8 +32,8 @@ This is the reference for metrics, target discovery and alerts. To set them up, 
 `/metrics` serves the following metrics in Prometheus text format, along with the standard `process_*` and `python_info`
 metrics. Times are in seconds and sizes in bytes.
 
-An agent's number of series does not grow with the cluster, unless it exports [service health](#service-health) or you
-enable `shoal_member_rtt_seconds` with `--metrics-per-member`.
+An agent's number of series does not grow beyond a cluster of nine, unless it exports
+[service health](#service-health) or you enable `shoal_member_rtt_seconds` with `--metrics-per-member`.
 License, certificate, handler and DNS metrics appear only if the node has a license, a TLS
 certificate, [event handlers](handlers.md) or a DNS listener.
 
@@ -50,7 +50,7 @@ DISCOVERY = """
 `maintenance`. With `--acl`, the token needs `service:read` as well as `node:read`. Consul's and Nomad's metrics routes
 do not have these counts.
 
-Three live agents export each datacenter, so a service costs 15 series per datacenter in a cluster of any size. Agents
+Three live agents export each datacenter, so a service costs 18 series per datacenter in a cluster of any size. Agents
 with `--offer-metrics` are chosen first, then those in the datacenter itself, and then the oldest. Nodes without HTTP
 and older releases are never chosen, but their instances count. An exporter omits a datacenter while its view of it is
 incomplete. Do not add up the exporters: query `shoal:service_instances`, which the [rules](#recorded-series) record.
@@ -85,8 +85,8 @@ checks or its maintenance mode. Another token's change is
 [rejected or ignored](services-reference.md#the-agents-own-service). Enable `--acl` on every agent: any client of an
 agent without it can redirect that agent's target and receive the token.
 
-Prometheus merges the lists of all URLs, and keeps the last list of one that is down. Remove a retired host's URL from the
-job, or its old targets remain.
+Prometheus merges the lists of all URLs, and keeps the last list of one that is down. The rules ignore such outdated
+targets, but prefer a [name that outlives the hosts](monitoring.md#discovery).
 
 | Situation | Result |
 |---|---|
@@ -138,7 +138,7 @@ your own queries. The other `shoal:` series are intermediate results.
 | Series | Labels | Value |
 |---|---|---|
 | `shoal:service_instances` | `datacenter`, `health`, `service` | Instances. One is critical only if the trusted exporters agree. |
-| `shoal:service_down` | `datacenter`, `service` | 1 if the service is down or lost, otherwise 0. Absent if that is unknown. |
+| `shoal:service_down` | `datacenter`, `service` | 1 if the service is down or lost, otherwise 0. Absent if that is unknown. A service that is expected anywhere has a series without `datacenter`. |
 | `shoal:member_failed` | `datacenter`, `member` | 1 for each failed member. |
 | `shoal:datacenter_down` | `datacenter` | The failed members of a datacenter that has no live one. |
 | `shoal:datacenter_unobserved` | `datacenter` | Present while no exporter reports a datacenter. It ends after ten minutes if every live agent is scraped and has a complete view. |
@@ -147,8 +147,8 @@ your own queries. The other `shoal:` series are intermediate results.
 
 ## Alerts
 
-`shoal config monitoring` writes these Prometheus alerts to `alerts.yml`, which is the same file as
-[examples/alerts.yml](../examples/alerts.yml). [Monitoring](monitoring.md#which-outage-gives-which-page) says which outage
+`shoal config monitoring` writes these Prometheus alerts to `alerts.yml`, a copy of
+[shoal/monitoring/alerts.yml](../shoal/monitoring/alerts.yml). [Monitoring](monitoring.md#which-outage-gives-which-page) says which outage
 raises which. After editing the rules, check them with `promtool test rules examples/alerts_test.yml`.
 
 | Alert | Severity | What to do |

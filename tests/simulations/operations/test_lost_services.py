@@ -1,12 +1,13 @@
 """A service that nobody retired is lost, and counts as down until it returns, is deregistered or is forgotten."""
 
+import json
 from functools import partial
 
 import pytest
 import trio
 
-from shoal.api.facade.definition import read_definition
 from shoal.node.config.config import Definitions
+from shoal.node.config.load import load_config
 from shoal.node.runtime.scheduler import run_job
 from shoal.node.services import loss_records
 from shoal.simulations.operations import simulated
@@ -348,15 +349,17 @@ async def test_crash_loop_does_not_push_out_an_operators_dismissal(cluster, monk
 
 @pytest.mark.parametrize("restarts", [False, True])
 @simulated(nodes=2)
-async def test_removing_the_definition_retires_a_reaped_service(cluster, restarts):
-    service, checks, _ = read_definition({"name": "db", "checks": [REAPED | {"status": "passing"}]})
+async def test_removing_the_definition_retires_a_reaped_service(cluster, restarts, tmp_path):
+    file = tmp_path / "db.json"
+    file.write_text(json.dumps({"service": {"name": "db", "check": REAPED | {"status": "passing"}}}))
     machine = cluster.create()
     machine.services = []
-    machine.definitions = Definitions((service,), tuple(checks))
+    machine.definitions = load_config({"config_dir": (tmp_path,)}, {}).definitions
     await machine.start(cluster.running)
     await machine.node.register("other", checks=[REAPED])
     await machine.node.heartbeat("other")
     await trio.sleep(REAP_S)
+    assert not machine.node.services.services()
     await _expect(cluster, "db", "other")
     if restarts:
         machine.definitions = Definitions()
