@@ -26,7 +26,6 @@ from shoal.api.nomad.routes import nomad_blueprint
 from shoal.api.openapi.routes import documentation_blueprint
 from shoal.api.peers.peer import peers_blueprint
 from shoal.api.ui.routes import root_blueprint, ui_blueprint
-from shoal.protocol.address import split_host_port
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,9 +100,7 @@ def _rules(app: HttpApp) -> list[str]:
 def _make_validator(app: HttpApp, facade: Facade, settings: HttpSettings) -> RequestValidator:
     prefixes = (rule.partition("<")[0] for rule in _rules(app) if "/<" in rule)
     is_own_name = own_names(facade.config.name, facade.config.datacenter, settings.dns_domains)
-    seed_names = (split_host_port(seed)[0] for seed in facade.cluster.servers())  # Prometheus discovers through them
-    allowed_hosts = (*settings.allowed_hosts, *seed_names)
-    return RequestValidator(allowed_hosts, PathCleaner(prefixes, partial(_is_registered, facade)), is_own_name)
+    return RequestValidator(settings.allowed_hosts, PathCleaner(prefixes, partial(_is_registered, facade)), is_own_name)
 
 
 def _is_registered(facade: Facade, name: str) -> bool:

@@ -249,7 +249,9 @@ class CatalogView:
         """Return the lowercase datacenters in which `instances` finds a service."""
         if service.lower() == OWN_SERVICE:
             return set()
-        return {self._catalog.of(id).datacenter for id in self._catalog.shown_ids(service)}
+        listings = self._catalog.listings
+        ids = listings.by_name.get(service.lower(), ())
+        return {listings.nodes[id].datacenter for id in ids if id in listings.names}
 
     def offer(self, service: str, id: MemberId) -> Offer | None:
         """Return a node with its instances of a service, or None if the node is gone."""

@@ -58,6 +58,7 @@ DETAIL: Final = Parameter("detail", "Also list each node's instances and failing
 FAILOVER: Final = Parameter(
     "failover", "Return only the healthy instances of this datacenter, or else of the nearest that has any.", bool
 )
+NO_SERVICES: Final = JsonList(())
 
 Fields = dict[str, object]
 """The fields of a response, except its index."""
@@ -78,7 +79,7 @@ class ServiceListRoutes(Handlers):
         index = self._index_when_due(request, LIST_WATCHES)
         is_pretty = request.query().is_pretty
         if is_pretty not in self._lists or self._lists[is_pretty][0] != index:
-            response = yield from self._build(request, LIST_WATCHES, index, list_services(request, self._facade))
+            response = yield from self._build(request, LIST_WATCHES, index, self._list_services(request))
             self._lists[is_pretty] = (index, response)
         return self._lists[is_pretty][1]
 
@@ -124,6 +125,12 @@ class ServiceListRoutes(Handlers):
         index = self._index_when_due(request, watches)
         return self._build(request, watches, index, show_node(catalog, found, request.is_redacted))
 
+    def _list_services(self, request: Request) -> Steps[Fields]:
+        fields = yield from list_services(self._facade)
+        if fields["services"] is NO_SERVICES:
+            require_contact(request, self._facade.catalog)
+        return fields
+
     def _index_when_due(self, request: Request, watches: tuple[TopicWatch, ...]) -> int:
         """Return the index of an answer.
 
@@ -158,17 +165,15 @@ def _write(request: Request, catalog: CatalogView, index: int, build: Steps[Fiel
     return (yield from write_response(JsonObject(fields.items()), is_pretty))
 
 
-def list_services(request: Request, facade: Facade) -> Steps[Fields]:
+def list_services(facade: Facade) -> Steps[Fields]:
     """Return all services by name, each a `ServiceAnswer`; each instance is counted once, by its status."""
     catalog = facade.catalog
     datacenters = datacenter_names(catalog, catalog.datacenters())
     services = yield from summarize_services(catalog, by_datacenter=len(datacenters) > 1)
-    if not services:
-        require_contact(request, catalog)
     health = yield from facade.catalog_metrics.read_health()
     problems = yield from list_problems(health, catalog.datacenter.lower())
     return {
-        "services": JsonList(services),
+        "services": JsonList(services) if services else NO_SERVICES,
         "datacenters": datacenters,
         "problems": JsonList(problems),
     }

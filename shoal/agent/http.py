@@ -27,8 +27,9 @@ from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, check_exposure, serve
 from shoal.node.config.config import DEFAULT_DOMAINS, Config
+from shoal.node.config.seed_source import parse_source
 from shoal.node.runtime.scheduler import Trigger, cancel_when, yield_if_busy
-from shoal.protocol.address import Address, each_address, is_loopback, join_addresses
+from shoal.protocol.address import Address, each_address, is_loopback, join_addresses, split_host_port
 from shoal.protocol.error import InvalidRequest
 
 JOIN_HEAD_START_S = 1.0
@@ -109,7 +110,7 @@ async def _load_apps(facade: Facade, config: Config, http: _PendingApp, consul: 
 
     certified_domains = DEFAULT_DOMAINS if config.uses_automatic_tls else ()
     settings = HttpSettings(
-        allowed_hosts=frozenset(config.http_allowed_hosts),
+        allowed_hosts=frozenset((*config.http_allowed_hosts, *_seed_hosts(config))),
         acl=config.acl,
         join_requires_token=config.join_requires_token,
         loopback_reads=config.loopback_reads,
@@ -208,3 +209,8 @@ def _describe_url(config: Config, listener: Address | None) -> str:
     if config.loopback_plaintext and (local := url_for_commands(config, listener)):
         return local
     return f"{'https' if config.uses_tls else 'http'}://{listener}"
+
+
+def _seed_hosts(config: Config) -> list[str]:
+    """Return the hosts among the seeds. Prometheus discovers its targets through their names."""
+    return [split_host_port(seed, default_port=0)[0] for seed in config.join if parse_source(seed) is None]

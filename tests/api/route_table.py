@@ -69,6 +69,8 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/cluster/nodes": {"GET": Scope.SERVICE_READ},
     "/v1/cluster/nodes/<path:node>": {"GET": Scope.SERVICE_READ},
     "/v1/cluster/targets": {"GET": Scope.NODE_READ},
+    "/v1/cluster/expectations": {"GET": Scope.SERVICE_READ},
+    "/v1/cluster/expectations/<path:name>": {"PUT": Scope.ADMIN, "DELETE": Scope.ADMIN},
     "/v1/cluster/registrations": {"GET": Scope.SERVICE_READ, "PUT": Scope.SERVICE_WRITE},
     "/v1/cluster/registrations/<path:service_id>": {"DELETE": Scope.SERVICE_WRITE},
     "/v1/cluster/maintenance/<path:service_id>": {"PUT": Scope.SERVICE_WRITE},

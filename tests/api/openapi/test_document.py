@@ -133,6 +133,8 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
         body = {"grant": issue_token(key, CLUSTER_ID, "x", ["node:read"], entropy=os.urandom, **times)[1].raw}
     if path.startswith("/v1/cluster/join-tokens/"):
         target = path.replace("<token_id>", (await view.join_tokens.create())[1].id)
+    if path.startswith("/v1/cluster/expectations/"):
+        await view.expectations.put("web", Where.NEVER)
     if path.startswith("/v1/cluster/heartbeats/"):
         await view.services.register_check(CheckDefinition("beat", "beat", service_id="web", ttl_s=10.0))
     if path.startswith("/v1/cluster/queries/"):
