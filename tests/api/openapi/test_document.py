@@ -16,6 +16,7 @@ from shoal.api.openapi.document import build_document, read_routes
 from shoal.api.openapi.schema import build_schemas
 from shoal.node.clock import unix_ms
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.catalog.expectation import Where
 from shoal.protocol.catalog.fields import Fields
 from shoal.protocol.license.cluster_token import issue_token
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
