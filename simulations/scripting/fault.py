@@ -69,9 +69,9 @@ class Fault:
     """For how long some node's lookups of a service returned an error, or waited for its first sync."""
     traffic: float | None
     """Bytes per second that the average running node sent until the next step. None if that came very soon."""
-    empty_lookups: float
+    empty_lookups: float = 0.0
     """For how long some node's lookups of a service returned no instance, even with failover to other datacenters."""
-    unmeasured: tuple[str, ...]
+    unmeasured: tuple[str, ...] = ()
     """The names of the fields that are 0 only because there was no healthy service to look up, or no node to ask."""
-    ongoing: tuple[str, ...]
+    ongoing: tuple[str, ...] = ()
     """The names of the fields that could still change when the script ended. Their values are lower bounds."""

@@ -35,10 +35,10 @@ UNMEASURED_LEGEND = "n/a: not measured, because there was no healthy service to 
 class Recording:
     """What the table and the page show besides the figures."""
 
-    script_name: str
-    options: dict[str, str]
-    duration_s: float
-    timeline: Timeline
+    script_name: str = "script"
+    options: dict[str, str] = field(default_factory=dict)
+    duration_s: float = 0.0
+    timeline: Timeline = field(default_factory=Timeline)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,11 +55,18 @@ class Result(Generic[T]):
     """The total, which includes those before the first fault."""
     traffic: float
     """Bytes per second that the average running node sent during the script, without packet headers."""
-    outages: dict[str, float]
+    outages: dict[str, float] = field(default_factory=dict)
     """For each service that has had a healthy instance, for how long some node returned an error or no instance."""
-    notes: tuple[str, ...]
+    notes: tuple[str, ...] = ()
     """What the rows do not show, such as warnings about the file. They are printed below the table."""
-    _recording: Recording = field(repr=False)
+    _recording: Recording = field(default_factory=Recording, repr=False)
+
+    def __post_init__(self) -> None:
+        """Accept the recording as the sixth positional argument, from callers that omit `outages` and `notes`."""
+        sixth: object = self.outages
+        if isinstance(sixth, Recording):
+            object.__setattr__(self, "_recording", sixth)
+            object.__setattr__(self, "outages", {})
 
     def __str__(self) -> str:
         if not self.faults:

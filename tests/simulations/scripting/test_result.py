@@ -8,7 +8,7 @@ from dataclasses import asdict
 import pytest
 import trio
 
-from shoal.testing import simulate
+from shoal.testing import Fault, Result, simulate
 
 pytestmark = pytest.mark.slow
 
@@ -320,3 +320,21 @@ def test_newcomers_do_not_shift_an_outage_to_later_steps():
     result = simulate(script, 4, latency="40ms")
     assert [fault.empty_lookups > 0 for fault in result.faults] == [True, False, False, False]
     assert result.outages["web"] == 0
+
+
+def test_fields_that_were_added_later_are_optional():
+    """Programs construct these values with the fields that they knew."""
+    fault = Fault(1.0, "crash n1", 2.0, 3.0, 1, 0, 3.0, 0.0, None)
+    assert (fault.empty_lookups, fault.unmeasured, fault.ongoing) == (0.0, (), ())
+    recording = simulate(lambda _: trio.sleep(1), 1)._recording
+    known = {"seed": 1, "value": None, "faults": (fault,), "false_verdicts": 0, "traffic": 0.0}
+    results = [
+        Result(**known),
+        Result(**known, _recording=recording),
+        Result(*known.values(), recording),
+        Result(*known.values(), {}, (), recording),
+    ]
+    for result in results:
+        assert (result.outages, result.notes) == ({}, ())
+        assert "crash n1" in str(result)
+    assert results[1] == results[2] == results[3]
