@@ -18,6 +18,7 @@ from shoal.simulations.operations.machine import Machine
 from shoal.simulations.report.wording import natural
 from shoal.simulations.scripting.asyncio_bridge import SimulatedBridge
 from shoal.simulations.scripting.asyncio_process import AsyncioProcess, AsyncioProgram
+from shoal.simulations.scripting.hints import explain_trio_program
 from shoal.simulations.scripting.observer import Observer
 from shoal.simulations.scripting.steps import Steps
 
@@ -39,6 +40,9 @@ class Programs:
 
     def start(self, program: TrioProgram, machine: Machine) -> None:
         """Run a Trio program now, and after each start."""
+        self._install(partial(_run_trio, program), machine)
+
+    def _install(self, program: TrioProgram, machine: Machine) -> None:
         spawn = partial(machine.spawn, partial(self._run, program, machine))
         machine.on_start.append(spawn)
         if machine.is_running:
@@ -49,7 +53,7 @@ class Programs:
         if asyncio._get_running_loop() is not None:
             raise InvalidRequest("an asyncio loop is already running: call simulate from a function that is not async")
         self._has_asyncio = True
-        self.start(partial(self._run_asyncio, program, machine), machine)
+        self._install(partial(self._run_asyncio, program, machine), machine)
 
     async def interrupt(self, machines: Collection[Machine]) -> dict[Machine, Ending]:
         """Cancel the asyncio programs of some machines, and wait for them. Return how their nodes have to end.
@@ -138,6 +142,14 @@ class Programs:
         if machine.runs(node):
             self._observer.record(f"{machine.name} closes its cluster", down=[machine.name], state="stopped")
             await _close_node(machine)
+
+
+async def _run_trio(program: TrioProgram, node: Node) -> None:
+    try:
+        await program(node)
+    except Exception as error:
+        explain_trio_program(first_error(error))
+        raise
 
 
 async def _close_node(machine: Machine) -> None:

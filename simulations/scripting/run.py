@@ -20,6 +20,7 @@ from shoal.simulations.operations.formation import form
 from shoal.simulations.operations.network import PathQuality
 from shoal.simulations.scripting.arguments import Duration, change_path, name_machines, read_settings
 from shoal.simulations.scripting.config_file import ConfigFile
+from shoal.simulations.scripting.hints import explain_message
 from shoal.simulations.scripting.log_labels import label_records
 from shoal.simulations.scripting.observer import Observer
 from shoal.simulations.scripting.programs import Programs
@@ -30,19 +31,6 @@ from shoal.simulations.scripting.steps import Steps
 from shoal.simulations.scripting.topology import WITHIN_ZONE, Topology
 
 T = TypeVar("T")
-
-HINTS = {
-    "no running event loop": (
-        "A script runs under Trio, so pass time with trio.sleep. Start an asyncio program with sim.run_asyncio."
-    ),
-    "must be called from async context": (
-        "An asyncio program cannot await Trio, or the methods of sim. Start a Trio program with sim.run."
-    ),
-    "bound to a different event loop": (
-        "Each start of a program has its own event loop. Share plain lists and dicts, not asyncio's queues and locks."
-    ),
-}
-"""For the errors that result from mixing up libraries or event loops."""
 
 
 def simulate(
@@ -114,9 +102,7 @@ def simulate(
         error = first_error(raised)  # a program tends to fail on all machines at once
     finally:
         random.setstate(state)
-    for symptom, hint in HINTS.items():
-        if isinstance(error, RuntimeError) and symptom in str(error):
-            error.add_note(hint)
+    explain_message(error)
     error.add_note(f"To replay this simulation, pass seed={seed}.")
     raise error
 

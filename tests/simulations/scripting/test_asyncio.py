@@ -351,6 +351,44 @@ def test_mixing_up_the_libraries_is_explained():
         asyncio.run(async_test())
 
 
+async def use_cluster_before_asyncio(cluster):
+    await cluster.joined()
+    print(cluster.local.is_local)
+    await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        lambda _: asyncio.sleep(1),
+        lambda _: asyncio.sleep(0),
+        lambda _: asyncio.Future(),
+        lambda _: asyncio.Queue().get(),
+        lambda cluster: cluster.ask(lambda node: node.joined()),
+        lambda cluster: cluster.close_for_restart(),
+        use_cluster_before_asyncio,
+    ],
+)
+def test_asyncio_program_under_trio_is_told_about_run_asyncio(program):
+    async def script(sim):
+        sim.run(program)
+        await trio.sleep(1)
+
+    with pytest.raises((RuntimeError, TypeError, AttributeError)) as raised:
+        simulate(script, 1)
+    assert "".join(raised.value.__notes__).count("run_asyncio") == 1
+
+
+def test_bug_in_a_trio_program_is_not_blamed_on_asyncio():
+    async def script(sim):
+        sim.run(lambda node: node.no_such_method())
+        await trio.sleep(1)
+
+    with pytest.raises(AttributeError) as raised:
+        simulate(script, 1)
+    assert "run_asyncio" not in "".join(raised.value.__notes__)
+
+
 REPLAYED = """
 import asyncio, trio
 from shoal.testing import simulate
