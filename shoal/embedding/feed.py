@@ -58,6 +58,15 @@ class Feed(Generic[T]):
             raise
         return self
 
+    def on_opened(self, callback: Callable[[], object]) -> None:
+        """Call a function, from any thread, when the source has opened or never will."""
+        self._opened.add_done_callback(lambda _: callback())
+
+    def open_now(self) -> None:
+        """Open the source, unless it is open or the feed is closed. Call this in the node's thread."""
+        if self._source is None and not self._is_closed:
+            self._source = self._open_source()
+
     def wake(self, _: object = None) -> None:
         """Wake all waiting readers."""
         for wake in self._wakers.copy():
@@ -111,8 +120,7 @@ class Feed(Generic[T]):
         return batch
 
     def _open(self, _: Node) -> Sequence[T]:
-        if not self._is_closed:
-            self._source = self._open_source()
+        self.open_now()
         return ()
 
     async def _pull(self, _: Node) -> Sequence[T]:

@@ -1,21 +1,38 @@
-"""Events, queries and messages as sources for a `Feed`, shared by the asyncio and blocking interfaces."""
+"""Events, queries and messages as sources for a `Feed`, shared by the asyncio and blocking interfaces.
+
+A subscriber or responder gets everything that reaches the node after the call that creates it. A blocking call waits
+until the node has opened the feed. An asyncio call must not wait, and a busy node may read a packet before it runs
+the queued call. The node therefore opens all pending feeds before it delivers an event or a query.
+"""
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import TypeVar
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, TypeVar
 
 from shoal.embedding.bridge import Bridge
 from shoal.embedding.feed import Feed, Source
-from shoal.node.messaging.responding import PendingQuery
+from shoal.node.arguments import as_text
+from shoal.node.messaging.responding import RESPONDERS_MAX, PendingQuery
 from shoal.node.messaging.values import (
     EventsLost,
     Message,
     QueryResult,
+    TooManyQueries,
     UserEvent,
 )
+from shoal.protocol.swim.values import event
+from shoal.protocol.swim.values.delivery import QueryReceived
 
 S = TypeVar("S")
 T = TypeVar("T")
 Q = TypeVar("Q", bound="BaseQuery")
+
+DELIVERIES = (event.EventsDelivered, event.EventsLost, QueryReceived)
+"""The effects that a subscriber or a responder must not miss."""
+
+_pending_feeds: dict[Feed[Any], Bridge] = {}
+"""The feeds that programs already hold and their nodes have yet to open. Threads share it, so iterate over a copy."""
 
 
 class BaseQuery:
@@ -36,9 +53,11 @@ class BaseQuery:
         return f"<Query {self.name!r} from {self.sender}, {len(self.payload)} bytes>"
 
 
-def open_events(engine: Bridge, name: str | None, replay: bool) -> Feed[UserEvent | EventsLost]:
-    """Subscribe to user events."""
-    return Feed(engine, lambda: Source(engine.facade.messaging.subscribe(name, replay=replay).next_batch)).wait_open()
+def open_events(engine: Bridge, name: str | None, replay: bool, *, wait: bool = True) -> Feed[UserEvent | EventsLost]:
+    """Subscribe to user events. With `wait`, block until the node has done so."""
+    _check_call(engine, name)
+    feed = Feed(engine, lambda: Source(engine.facade.messaging.subscribe(name, replay=replay).next_batch))
+    return feed.wait_open() if wait else _open_before_deliveries(engine, feed)
 
 
 def open_inbox(engine: Bridge) -> Feed[Message]:
@@ -58,14 +77,21 @@ def open_inbox(engine: Bridge) -> Feed[Message]:
     return Feed(engine, open_source)
 
 
-def open_responder(engine: Bridge, name: str | None, wrap: Callable[[Bridge, PendingQuery], Q]) -> Feed[Q]:
-    """Register a responder."""
+def open_responder(
+    engine: Bridge, name: str | None, wrap: Callable[[Bridge, PendingQuery], Q], *, wait: bool = True
+) -> Feed[Q]:
+    """Register a responder. With `wait`, block until the node has done so."""
 
     def open_source() -> Source[Q]:
         responder = engine.facade.messaging.respond(name)
         return one_by_one(responder, lambda query: wrap(engine, query), responder.close)
 
-    return Feed(engine, open_source).wait_open()
+    _check_call(engine, name)
+    pending_count = len(_pending_feeds_of(engine))  # read first, so that a feed that opens meanwhile is not missed
+    open_count = len(engine.facade.messaging.responders.responders)
+    may_be_rejected = pending_count + open_count >= RESPONDERS_MAX  # only the node can tell, and the call has to raise
+    feed = Feed(engine, open_source)
+    return feed.wait_open() if wait or may_be_rejected else _open_before_deliveries(engine, feed)
 
 
 def open_query(
@@ -94,3 +120,37 @@ def one_by_one(
         return [convert(await anext(items))]
 
     return Source(pull, close)
+
+
+def _check_call(engine: Bridge, name: str | None) -> None:
+    engine.check()
+    if name is not None:
+        as_text("a name", name)
+
+
+def _pending_feeds_of(engine: Bridge) -> list[Feed[Any]]:
+    return [feed for feed, owner in _pending_feeds.copy().items() if owner is engine]
+
+
+@dataclass(frozen=True, slots=True)
+class _OpenPendingFeeds:
+    """A handler of `DELIVERIES`. Those of one node are equal."""
+
+    engine: Bridge
+
+    def __call__(self, _: object) -> None:
+        for feed in _pending_feeds_of(self.engine):
+            with suppress(TooManyQueries):  # the feed's own attempt reports it to the reader
+                feed.open_now()
+
+
+def _open_before_deliveries(engine: Bridge, feed: Feed[T]) -> Feed[T]:
+    """Make the node open a feed before its next delivery, without waiting for its thread."""
+    _pending_feeds[feed] = engine
+    feed.on_opened(lambda: _pending_feeds.pop(feed))
+    handlers = engine.node.driver._handlers
+    opener = (_OpenPendingFeeds(engine), False)
+    for kind in DELIVERIES:
+        if opener not in handlers[kind]:
+            handlers[kind] = [opener, *handlers[kind]]  # a new list, because the node may be iterating over the old one
+    return feed
