@@ -299,7 +299,7 @@ class Cluster(BaseCluster):
 
         With `replay`, it starts with the past events that the node still has.
         """
-        return Stream(open_events(self._engine, name, replay))
+        return Stream(open_events(self._engine, name, replay, wait=False))
 
     def query(
         self,
@@ -326,7 +326,7 @@ class Cluster(BaseCluster):
 
         Use it in a `with` block: until it is closed, askers wait for it to respond or decline.
         """
-        return Stream(open_responder(self._engine, name, AsyncioQuery))
+        return Stream(open_responder(self._engine, name, AsyncioQuery, wait=False))
 
     async def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:  # noqa: ASYNC109
         """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns when its node has acknowledged it.
