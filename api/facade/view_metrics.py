@@ -24,17 +24,21 @@ def measure_view(node: Node) -> Steps[tuple[Metric | LargeGauge, ...]]:
     membership = node.membership
     oldest = membership.own_id
     excused_count = 0
+    permanent_count = 0
     offering = {}
     for member in list(membership):
         if member.serf_status is Status.ALIVE:
             oldest = min(oldest, member.id)
-            if member.id != membership.own_id and METRICS_ID in node.catalog.of(member.id).services:
+            is_peer = member.id != membership.own_id
+            permanent_count += is_peer and not member.record.is_ephemeral
+            if is_peer and METRICS_ID in node.catalog.of(member.id).services:
                 offering[member.id] = membership.shown_name(member)
         elif member.status is Status.FAILED and excuse_of(node, member):
             excused_count += 1
         yield
     return (
         gauge("shoal_members_excused", "Failed members that are ephemeral or in maintenance.", excused_count),
+        gauge("shoal_permanent_peers", "Other live members that are not ephemeral.", permanent_count),
         gauge(
             "shoal_oldest_member_hash",
             "A number that identifies the oldest live member. It differs between the sides of a partition.",

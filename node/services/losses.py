@@ -128,8 +128,17 @@ class Losses:
     def _dismiss_ended(self) -> None:
         for loss in self.records.current():
             member = self._membership.get(loss.owner)
-            if member is not None and _has_ended(loss, member) and self.dismissals.routine_capacity:
+            has_ended = self._had_outlived(loss) if member is None else _has_ended(loss, member)
+            if has_ended and self.dismissals.routine_capacity:
                 self.dismiss(loss.dismissal_key, loss.at_ms)
+
+    def _had_outlived(self, loss: Loss) -> bool:
+        """Return whether a forgotten member ran on after the verdict, which then came from across a partition."""
+        tombstone = self._membership.forgotten(loss.owner)
+        if not loss.has_failed or tombstone is None:
+            return False
+        last_incarnation, _ = tombstone
+        return last_incarnation > loss.incarnation
 
     def _handle_dismissal(self, key: bytes) -> None:
         if self.is_dismissed(key):

@@ -1,11 +1,14 @@
 """The `expect` command."""
 
+from contextlib import suppress
+
 import click
 
 from shoal.api.answers.services import ExpectationAnswer
 from shoal.cli.completion import complete_services
 from shoal.cli.output import print_json, print_table, print_text
 from shoal.cli.session import Session, agent_command
+from shoal.client.error import RefusedError
 
 
 @click.command()
@@ -50,8 +53,19 @@ def expect(
         session.report(session.client.clear_expectation(name), f"cleared the expectation for {name}")
     else:
         where = "anywhere" if anywhere else "never" if never else "datacenters"
-        answer = session.client.expect(name, where, datacenters or None)
-        session.report(answer, f"{answer['service']} is expected {_describe(answer)}")
+        _set(session, name, where, datacenters)
+
+
+def _set(session: Session, name: str, where: str, datacenters: tuple[str, ...]) -> None:
+    earlier: list[ExpectationAnswer] = []
+    with suppress(RefusedError):  # an agent that is cut off cannot list them, but takes the write
+        earlier = [one for one in session.client.expectations()["expectations"] if one["service"] == name.lower()]
+    answer = session.client.expect(name, where, datacenters or None)
+    dropped = [name for one in earlier for name in one["datacenters"] if name not in answer["datacenters"]]
+    text = f"{answer['service']} is expected {_describe(answer)}"
+    if dropped and where == "datacenters":
+        text += f", and no longer in {', '.join(dropped)}; repeat --datacenter to name several"
+    session.report(answer, text)
 
 
 def _list(session: Session) -> None:

@@ -191,7 +191,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Service {{ $labels.service }} is down in {{ or $labels.datacenter `every datacenter` }}"
-          runbook: "It has no usable instance, or none with a required tag. `shoal status` shows why. If the service is gone for good, run `shoal services deregister NAME`, or `shoal force-leave` its failed hosts. If it is expected, run `shoal expect NAME --clear`."
+          runbook: "It has no usable instance, or none with a required tag. `shoal status` shows why. If the service is gone for good, run `shoal services deregister NAME`, or `shoal force-leave` its failed hosts if they are still listed. If it is expected, run `shoal expect NAME --clear`."
       # Four outages in ten minutes. Scrapes can keep step with a crash loop, so that one exporter always sees the service
       # down and another always sees it up. That counts too, unless a long outage or a partition explains it.
       - alert: ShoalServiceFlapping
@@ -200,7 +200,7 @@ groups:
             changes(shoal:service_suspect[10m]) >= 8
             or (
               avg_over_time(shoal:service_suspect[10m]) > 0.6
-              and ignoring (health) max_over_time(shoal:service_instances{health=~"passing|warning"}[10m]) > 0
+              and min_over_time(shoal:service_down_votes[10m]) < 1
               unless on (job, cluster, datacenter, service)
               last_over_time(shoal:firing_alerts{alertname="ShoalServiceDown"}[10m])
               unless on (job, cluster) last_over_time(shoal:firing_alerts{alertname="ShoalPartition"}[10m])
@@ -319,9 +319,11 @@ groups:
           summary: "Nodes have disagreed about the cluster's state for ten minutes"
           runbook: "Compare `shoal members` on several nodes. If one node always differs, check that it can open and accept TCP connections, which state sync needs."
       # A planned scale-down to one host does not count: its peers have left or were excused, and no other has failed.
+      # Nor does a host whose peers were all ephemeral, since it may have restarted and never seen them go.
       - alert: ShoalAlone
         expr: >
           shoal_members{status="alive"} == 1 and max_over_time(shoal_members{status="alive"}[1d]) > 1
+          unless on (job, cluster, instance) max_over_time(shoal_permanent_peers[1d]) == 0
           unless on (job, cluster, instance) shoal_isolated == 1
           unless on (job, cluster, instance) (
             shoal_members{status="failed"} == ignoring (status) shoal_members_excused

@@ -5,7 +5,7 @@ anyway, so they are preferred.
 """
 
 import ssl
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from socket import create_connection
@@ -45,11 +45,22 @@ class Verification(NamedTuple):
     """The name to expect in place of the URL's host, if any."""
 
 
-def find_lasting(client: Client, given: Sequence[str], port: int, tls: Verification | None) -> list[Lasting]:
-    """Return the addresses that the user gave, or else the seeds that are DNS names, at the agents' HTTP port."""
+def find_lasting(
+    client: Client, given: Sequence[str], members: Collection[str], port: int, tls: Verification | None
+) -> list[Lasting]:
+    """Return the addresses that the user gave, or else the seeds that are DNS names, at the agents' HTTP port.
+
+    A seed that is named after one of the `members` is a single host, and ends with it.
+    """
     if given:
         return [Lasting(*split_host_port(text, port), is_confirmed=True) for text in dict.fromkeys(given)]
-    return [Lasting(name, port, _responds(name, port, tls)) for name in _seed_names(client)[:NAMES_MAX]]
+    hosts = set(map(_first_label, members))
+    names = [name for name in _seed_names(client) if _first_label(name) not in hosts]
+    return [Lasting(name, port, _responds(name, port, tls)) for name in names[:NAMES_MAX]]
+
+
+def _first_label(name: str) -> str:
+    return name.partition(".")[0].lower()
 
 
 def _seed_names(client: Client) -> list[str]:

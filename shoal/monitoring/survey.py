@@ -101,7 +101,7 @@ def survey_cluster(
         tls = Tls(authorities, trusts_system, has_client_certificate, COMMON_NAME if is_automatic else "")
     verification = None if tls is None else Verification(tls.authorities, tls.server_name)
     _, port = split_host_port(sources[0].address)
-    lasting = find_lasting(client, addresses, port, verification)
+    lasting = find_lasting(client, addresses, [agent.name for agent in agents], port, verification)
     return Survey(
         cluster_id=listing["cluster_id"],
         agents=agents,

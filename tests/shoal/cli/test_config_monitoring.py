@@ -117,6 +117,17 @@ def test_seeds_name_replaces_the_addresses_if_an_agent_accepts_it(run: Run, agen
     assert mentions(warnings, "no agent responded at localhost") == bool(pinned)
 
 
+def test_seed_that_is_one_hosts_name_does_not_replace_the_addresses(run: Run, agent: FakeAgent, directory):
+    port = agent.url.rpartition(":")[2]
+    host = target(1) | {"targets": [f"10.0.0.1:{port}"]}
+    host["labels"]["__meta_shoal_node"] = "localhost"
+    describe_cluster(agent, [host])
+    agent.answer("GET /v1/agent/servers", ["localhost:7946"])
+    agent.answer("GET /livez", {})
+    generate(run)
+    assert source_urls(directory) == [f"http://10.0.0.1:{port}"]
+
+
 @pytest.mark.parametrize(
     ("targets", "expected"),
     [

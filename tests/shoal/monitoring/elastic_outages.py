@@ -35,6 +35,15 @@ async def only_other_member_was_a_worker(site):
     await site.kill("n2")
 
 
+@elastic(hosts=("dc1",))
+async def only_host_reboots_without_its_worker(site):
+    await site.register("n1", "worker")
+    await site.add_program("worker", ephemeral=True)
+    await site.begin()
+    await site.kill("n2")
+    await site.restart("n1", down_s=20)
+
+
 @elastic(service_down("web", fires=(55, 120)))
 async def spot_host_takes_the_last_instance(site):
     await site.add_agent(ephemeral=True)

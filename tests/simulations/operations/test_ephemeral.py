@@ -124,3 +124,15 @@ async def test_long_split_heals_and_leaves_no_loss(cluster, side):
     await cluster["n1"].leave()
     await trio.sleep(VERDICT_S)
     assert await findings(cluster) == []
+
+
+@simulated(nodes=3)
+async def test_job_that_left_during_a_long_split_is_not_lost_after_the_heal(cluster):
+    job = await add(cluster, "report")
+    cluster.links.split("n3")
+    await trio.sleep(3 * VERDICT_S)
+    await job.leave()
+    await trio.sleep(2 * FORGOTTEN_S)
+    cluster.links.heal()
+    await trio.sleep(4 * VERDICT_S)
+    assert await findings(cluster) == []
