@@ -9,6 +9,7 @@ import pytest
 import shoal
 from shoal import aio, testing
 from shoal.node.messaging.responding import RESPONDERS_MAX
+from shoal.node.messaging.values import TooManyQueries
 from tests.shoal.embedding.harness import run
 
 pytestmark = pytest.mark.end_to_end
@@ -90,7 +91,7 @@ def test_responder_limit_is_enforced_at_the_call():
         async with testing.aio_cluster(1) as (cluster,):
             async with busy(cluster):
                 responders = [cluster.respond() for _ in range(RESPONDERS_MAX)]
-            with pytest.raises(aio.TooManyQueries):
+            with pytest.raises(TooManyQueries):
                 cluster.respond()
             responders.pop().close()
             cluster.respond()
