@@ -86,12 +86,17 @@ def open_responder(
         responder = engine.facade.messaging.respond(name)
         return one_by_one(responder, lambda query: wrap(engine, query), responder.close)
 
+    def open_after_pending() -> Source[Q]:
+        _open_pending_feeds(engine)  # so that the limit rejects this call, and not one that has already returned
+        return open_source()
+
     _check_call(engine, name)
     pending_count = len(_pending_feeds_of(engine))  # read first, so that a feed that opens meanwhile is not missed
     open_count = len(engine.facade.messaging.responders.responders)
     may_be_rejected = pending_count + open_count >= RESPONDERS_MAX  # only the node can tell, and the call has to raise
-    feed = Feed(engine, open_source)
-    return feed.wait_open() if wait or may_be_rejected else _open_before_deliveries(engine, feed)
+    if wait or may_be_rejected:
+        return Feed(engine, open_after_pending).wait_open()
+    return _open_before_deliveries(engine, Feed(engine, open_source))
 
 
 def open_query(
@@ -132,6 +137,12 @@ def _pending_feeds_of(engine: Bridge) -> list[Feed[Any]]:
     return [feed for feed, owner in _pending_feeds.copy().items() if owner is engine]
 
 
+def _open_pending_feeds(engine: Bridge) -> None:
+    for feed in _pending_feeds_of(engine):
+        with suppress(TooManyQueries):  # the feed's own attempt reports it to the reader
+            feed.open_now()
+
+
 @dataclass(frozen=True, slots=True)
 class _OpenPendingFeeds:
     """A handler of `DELIVERIES`. Those of one node are equal."""
@@ -139,9 +150,7 @@ class _OpenPendingFeeds:
     engine: Bridge
 
     def __call__(self, _: object) -> None:
-        for feed in _pending_feeds_of(self.engine):
-            with suppress(TooManyQueries):  # the feed's own attempt reports it to the reader
-                feed.open_now()
+        _open_pending_feeds(self.engine)
 
 
 def _open_before_deliveries(engine: Bridge, feed: Feed[T]) -> Feed[T]:
