@@ -1,13 +1,17 @@
 """The figures of one step of a script."""
 
 import warnings
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Self
 
 STALE = "stale_lookups"
 FAILED = "failed_lookups"
 EMPTY = "empty_lookups"
 LOOKUP_FIELDS = (STALE, FAILED, EMPTY)
+
+LEFT = "left"
+ANNOUNCED_RESTART = "announced a restart"
+EXITED = "exited without leaving"
 
 
 class LowerBound(float):
@@ -75,3 +79,7 @@ class Fault:
     """The names of the fields that are 0 only because there was no healthy service to look up, or no node to ask."""
     ongoing: tuple[str, ...] = ()
     """The names of the fields that could still change when the script ended. Their values are lower bounds."""
+    handles_sigterm: bool | None = None
+    """For a `stop`, whether the processes were taken to handle SIGTERM. None for other steps."""
+    endings: dict[str, str] = field(default_factory=dict, hash=False)
+    """For a `stop` or `leave`, by machine: "left", "announced a restart" or "exited without leaving"."""

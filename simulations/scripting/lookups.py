@@ -12,6 +12,7 @@ from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import HealthFilter
 from shoal.embedding.trio_node import Node
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.simulations.scripting.node_names import NodeNames
 from shoal.simulations.scripting.truth import NONE, Instance, Offers, Reach
 
 T = TypeVar("T")
@@ -42,9 +43,10 @@ class Answers:
 class Lookups:
     """The `Answers` of the working nodes."""
 
-    def __init__(self, offers: Offers) -> None:
+    def __init__(self, offers: Offers, names: NodeNames) -> None:
         self.answers: dict[str, Answers] = {}
         self._offers = offers
+        self._names = names
         self._reach: Reach = {}
 
     def update(self, nodes: Mapping[str, Node], reach: Reach) -> bool:
@@ -55,12 +57,17 @@ class Lookups:
             return False
         self._reach = reach
         self.answers = {name: answers for name, answers in self.answers.items() if name in nodes}
-        self.answers |= {name: _read_catalog(nodes[name]) for name in changed}
+        self.answers |= {name: _read_catalog(nodes[name], self._names) for name in changed}
         for name in nodes if has_truth_changed else changed:
             has_truth_changed |= self._offers.read(name, nodes[name])
         for name in nodes if has_truth_changed else changed:
             self._compare(self.answers[name], reach[name].intersection(nodes))
         return True
+
+    def invalidate(self) -> None:
+        """Make the next `update` read every catalog."""
+        for answers in self.answers.values():
+            answers.index = -1
 
     def _is_current(self, name: str, node: Node) -> bool:
         answers = self.answers.get(name)
@@ -101,7 +108,7 @@ def _finish(steps: Generator[Any, None, T]) -> T:
         return result
 
 
-def _read_catalog(node: Node) -> Answers:
+def _read_catalog(node: Node, names: NodeNames) -> Answers:
     answers = Answers(node, node.catalog.topics.newest)
     listings = node.catalog.listings
     datacenter = node.config.datacenter.lower()
@@ -109,7 +116,10 @@ def _read_catalog(node: Node) -> Answers:
         facts = listings.nodes[id]
         if facts.is_failed or facts.is_external:
             continue
-        answers.live.add(name)
+        machine = names.machine_of(name)
+        is_replaced = names.is_replaced(name)
+        if not is_replaced:
+            answers.live.add(machine)
         critical = {one.value.service_id for one in facts.checks.values() if one.value.status is CheckStatus.CRITICAL}
         failing = {one.value.service_id for one in facts.checks.values() if one.value.status is not CheckStatus.PASSING}
         has_critical_node_check = "" in critical
@@ -118,7 +128,8 @@ def _read_catalog(node: Node) -> Answers:
         for key, one in facts.services.items():
             if key not in critical:
                 service = one.value.name.lower()
-                answers.listed.add((name, service, key))
+                instance_id = f"{name}/{key}" if is_replaced else key  # it must not pass for its successor's instance
+                answers.listed.add((machine, service, instance_id))
                 if facts.datacenter == datacenter and failing.isdisjoint(("", key)):
                     answers.local_services.add(service)
     return answers

@@ -20,6 +20,7 @@ from shoal.simulations.operations.cluster import Cluster
 from shoal.simulations.operations.machine import Machine
 from shoal.simulations.scripting.fault import EMPTY, FAILED, STALE, Fault, LowerBound
 from shoal.simulations.scripting.lookups import Lookups
+from shoal.simulations.scripting.node_names import NodeNames
 from shoal.simulations.scripting.tally import SAMPLE_S, Tally, to_seconds
 from shoal.simulations.scripting.timeline import Timeline
 from shoal.simulations.scripting.truth import NONE, Instance, Offers, find_reach
@@ -45,6 +46,8 @@ class Observer:
         self._began = trio.current_time()
         for machine in cluster.machines:
             self.watch(machine)
+        self._names = NodeNames()
+        self._names.update(cluster.machines)
         self._reach = find_reach(self._machines, cluster.links)
         self._tallies = [Tally(0, 0.0, "before the first fault")]
         self._taken_down_by: dict[str, Tally] = {}
@@ -61,7 +64,7 @@ class Observer:
         self._checked_by: dict[Instance, Tally] = {}
         """The latest fault that broke or repaired each instance."""
         self._unaware_of_check: set[tuple[str, Instance]] = set()
-        self._lookups = Lookups(self.offers)
+        self._lookups = Lookups(self.offers, self._names)
         self._first_offered_at: dict[str, float] = {}
         self._effects: set[Effect] = set()
         self._outages: dict[str, set[Effect]] = {}
@@ -92,13 +95,15 @@ class Observer:
         up: Collection[str] = (),
         linked: Collection[str] = (),
         state: str = "",
-    ) -> None:
+    ) -> Tally:
         """Begin a fault. Call this after changing the links, and before stopping or starting machines.
 
         `linked` names the machines whose latency or loss has changed. `state` describes those that go `down`.
         """
         self._update()
         self._count_traffic()
+        if self._names.update(self._machines.values()):
+            self._lookups.invalidate()
         tally = Tally(len(self._tallies), self.now, description)
         self._tallies.append(tally)
         self._affected_by |= dict.fromkeys(linked, tally)
@@ -115,11 +120,11 @@ class Observer:
                 self._change_pair((name, subject), tally, is_witness=name in before)
         tally.has_lookups = bool(self.offers.providers and working)
         self.timeline.record_machines(self.now, self._reach, dict.fromkeys(down, state))
+        return tally
 
     def record_checks(self, description: str, instances: Collection[Instance], *, is_broken: bool) -> None:
         """Begin a fault that breaks or repairs some instances. Call this before changing their checks."""
-        self.record(description)
-        tally = self._tallies[-1]
+        tally = self.record(description)
         self.offers.set_broken(instances, is_broken=is_broken)
         for instance in instances:
             self._checked_by[instance] = tally
@@ -140,7 +145,7 @@ class Observer:
             self._lost_by[pair] = tally
         machine = self._machines[name]
         if is_witness and machine.is_running:
-            member = machine.node.member(subject)
+            member = machine.node.member(self._names.latest(subject))
             if is_reachable != (member is not None and member.is_live):
                 self._unaware.add(pair)
                 tally.unaware_count += 1
@@ -157,10 +162,15 @@ class Observer:
         node.event_log.subscribe(on_change)
 
     def _on_change(self, name: str, change: Change) -> None:
-        if name not in self._reach or change.name == name:
+        subject = self._names.machine_of(change.name)
+        if name not in self._reach or subject == name:
             return
-        pair = (name, change.name)
-        is_reachable = change.name in self._reach[name]
+        pair = (name, subject)
+        if self._names.is_replaced(change.name):
+            if change.kind is ChangeKind.FAILED:
+                self._taken_down_by[subject].failed.add(subject)
+            return
+        is_reachable = subject in self._reach[name]
         is_listed_live = change.status in (Status.ALIVE, Status.SUSPECT)
         if pair in self._unaware and is_listed_live == is_reachable:
             self._unaware.remove(pair)
@@ -295,7 +305,7 @@ class Observer:
     def _has_open_suspicion(self) -> bool:
         """Return whether some node suspects a machine that it can reach, as under packet loss."""
         return any(
-            member.name in self._reach[name]
+            self._names.machine_of(member.name) in self._reach[name]
             for name, answers in self._lookups.answers.items()
             for member in answers.node.members(Status.SUSPECT)
         )

@@ -33,6 +33,8 @@ class Programs:
         self._steps = steps
         self._observer = observer
         self._has_asyncio = False
+        self.installed_on: set[str] = set()
+        """The names of the machines that have a program."""
         self._returned_on: set[str] = set()
         self._running: dict[AsyncioProcess, Machine] = {}
         self._killed: list[AsyncioProcess] = []
@@ -43,6 +45,7 @@ class Programs:
         self._install(partial(_run_trio, program), machine)
 
     def _install(self, program: TrioProgram, machine: Machine) -> None:
+        self.installed_on.add(machine.name)
         spawn = partial(machine.spawn, partial(self._run, program, machine))
         machine.on_start.append(spawn)
         if machine.is_running:

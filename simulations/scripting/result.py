@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from shoal.simulations.report.document import render_document, write_document
-from shoal.simulations.report.wording import count, shorten
+from shoal.simulations.report.wording import count, natural, shorten
 from shoal.simulations.scripting.fault import LOOKUP_FIELDS, Fault
 from shoal.simulations.scripting.page import lay_out
 from shoal.simulations.scripting.timeline import Timeline
@@ -29,6 +29,11 @@ DESCRIPTION_COLUMN = 1
 DESCRIPTION_LENGTH_MAX = 40
 ONGOING_LEGEND = "+ and 'not yet': the script ended while this was still going on."
 UNMEASURED_LEGEND = "n/a: not measured, because there was no healthy service to look up, or no node to ask."
+SIGTERM_LEGENDS = {
+    True: "SIGTERM was handled: {}. For a program without a handler, pass handles_sigterm=False.",
+    False: "SIGTERM was not handled: {}.",
+}
+NAMES_SHOWN_MAX = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +44,7 @@ class Recording:
     options: dict[str, str] = field(default_factory=dict)
     duration_s: float = 0.0
     timeline: Timeline = field(default_factory=Timeline)
+    assumptions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +121,24 @@ class Result(Generic[T]):
             lines.append(ONGOING_LEGEND)
         if any(fault.unmeasured for fault in self.faults):
             lines.append(UNMEASURED_LEGEND)
-        return [*lines, *self.notes]
+        for handles_sigterm, legend in SIGTERM_LEGENDS.items():
+            if stops := [fault for fault in self.faults if fault.handles_sigterm is handles_sigterm]:
+                lines.append(legend.format(_describe_endings(stops)))
+        return [*lines, *self._recording.assumptions, *self.notes]
+
+
+def _describe_endings(stops: list[Fault]) -> str:
+    names_by_ending: dict[str, set[str]] = {}
+    for stop in stops:
+        for name, ending in stop.endings.items():
+            names_by_ending.setdefault(ending, set()).add(name)
+    return "; ".join(f"{_list_machines(names)} {ending}" for ending, names in sorted(names_by_ending.items()))
+
+
+def _list_machines(names: set[str]) -> str:
+    if len(names) > NAMES_SHOWN_MAX:
+        return count(len(names), "machine")
+    return ", ".join(sorted(names, key=natural))
 
 
 def _cells(fault: Fault) -> tuple[str, ...]:

@@ -2,7 +2,7 @@
 
 import random
 import warnings
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from os import PathLike
@@ -20,6 +20,7 @@ from shoal.simulations.operations.formation import form
 from shoal.simulations.operations.network import PathQuality
 from shoal.simulations.scripting.arguments import Duration, change_path, name_machines, read_settings
 from shoal.simulations.scripting.config_file import ConfigFile
+from shoal.simulations.scripting.deployment import Deployment
 from shoal.simulations.scripting.hints import explain_message
 from shoal.simulations.scripting.log_labels import label_records
 from shoal.simulations.scripting.observer import Observer
@@ -43,6 +44,8 @@ def simulate(
     loss: float = 0.0,
     config: str | PathLike[str] | None = None,
     zone_settings: Mapping[str, Given] | None = None,
+    seeds: Collection[str] | None = None,
+    is_temporary: bool = False,
     **settings: Unpack[Given],
 ) -> Result[T]:
     """Run a script on a formed cluster of whole nodes, with a simulated clock and network.
@@ -62,6 +65,10 @@ def simulate(
         config: An agent's `shoal.toml`. It gives the same errors and warnings as in the agent. Its handlers and
             whatever concerns a real host have no effect, and its services wait for `Simulation.run_services`.
         zone_settings: Settings for the machines of one zone, such as `{"b": {"datacenter": "dc2"}}`.
+        seeds: The machines or zones that every node has in its `join` setting. A sole seed has no seeds itself. By
+            default, each start gets three running machines, which a real program cannot count on.
+        is_temporary: Run the nodes as `Cluster(config, is_temporary=True)` does. Each start has an empty disk, a new
+            identity and a name such as n1-3fa2c1, and the node leaves on SIGTERM. This requires `seeds`.
         **settings: Settings for every node, as in `Config.lan`. They override those in `config`.
 
     Raises:
@@ -86,13 +93,14 @@ def simulate(
             raise invalid("each value of zone_settings", "a dict of settings", own)
         by_zone[zone] = read_settings(shared, own)
     between_zones = change_path(WITHIN_ZONE, latency, jitter, loss)
-    given = {"latency": latency, "jitter": jitter, "loss": loss or None, "config": config, **settings}
+    deployment = Deployment(zones, seeds, Random(f"names {seed}"), is_temporary=is_temporary)
+    given = {"latency": latency, "jitter": jitter, "loss": loss or None, "config": config, "seeds": seeds, **settings}
     options = {key: str(value) for key, value in given.items() if value is not None}
     file_warnings = file.warnings(shared)
     for warning in file_warnings:
         warnings.warn(warning, stacklevel=2)
 
-    run = _Run(script, seed, zones, by_zone, between_zones, file, file_warnings, options)
+    run = _Run(script, seed, zones, by_zone, between_zones, deployment, file, file_warnings, options)
     state = random.getstate()
     random.seed(f"shared {seed}")  # DNS shuffles its records with this generator, and programs may use it too
     try:
@@ -114,6 +122,7 @@ class _Run(Generic[T]):
     zones: Mapping[str, str]
     settings_by_zone: Mapping[str, dict[str, Any]]
     between_zones: PathQuality
+    deployment: Deployment
     file: ConfigFile
     warnings: list[str]
     options: dict[str, str]
@@ -122,7 +131,8 @@ class _Run(Generic[T]):
 
     async def main(self, cluster: operations.Cluster) -> Result[T]:
         topology = Topology(cluster, self.settings_by_zone, self.between_zones)
-        topology.create(self.zones)
+        machines = topology.create(self.zones)
+        self.deployment.prepare(machines, machines)
         configs = map(Config.from_read, self.settings_by_zone.values())
         probe_interval_s = max(config.engine_settings().probe_interval_s for config in configs)
         async with AsyncExitStack() as cleanup, trio.open_nursery() as nursery:
@@ -133,7 +143,8 @@ class _Run(Generic[T]):
             steps = Steps(nursery)
             programs = Programs(steps, observer)
             cleanup.push_async_callback(programs.aclose)
-            value = await self.script(Simulation(topology, self.file, observer, steps, programs, Random(self.seed)))
+            sim = Simulation(topology, self.file, observer, steps, programs, Random(self.seed), self.deployment)
+            value = await self.script(sim)
             result = self._summarize(value, observer, programs)
             nursery.cancel_scope.cancel()
         return result
@@ -157,7 +168,9 @@ class _Run(Generic[T]):
                 *self.file.describe_unused(),
                 *(f"Warning: {one}" for one in self.warnings),
             ),
-            _recording=Recording(script_name, self.options, observer.now, observer.timeline),
+            _recording=Recording(
+                script_name, self.options, observer.now, observer.timeline, self.deployment.describe()
+            ),
         )
 
     def _describe_progress(self) -> str:

@@ -8,6 +8,7 @@ from random import Random
 import trio
 
 from shoal.embedding import aio
+from shoal.embedding.process_exit import LEAVE_LONGEST_S
 from shoal.embedding.trio_node import Node
 from shoal.node.arguments import as_text, invalid
 from shoal.node.config.suggestion import describe_unknown
@@ -17,14 +18,17 @@ from shoal.simulations.operations.front_ends import DnsReply
 from shoal.simulations.scripting import checks
 from shoal.simulations.scripting.arguments import Duration, change_path, next_names, read_seconds
 from shoal.simulations.scripting.config_file import ConfigFile
+from shoal.simulations.scripting.deployment import Deployment
+from shoal.simulations.scripting.fault import ANNOUNCED_RESTART, EXITED, LEFT
 from shoal.simulations.scripting.observer import IN_FLIGHT_S, Observer
 from shoal.simulations.scripting.programs import Ending, Programs
 from shoal.simulations.scripting.steps import Steps
+from shoal.simulations.scripting.tally import Tally
 from shoal.simulations.scripting.topology import Topology
 
 POLL_S = 0.1
 SEED_COUNT = 3
-"""A machine that starts again has this many running ones as seeds."""
+"""Unless the run has `seeds`, a machine that starts again has this many running ones as seeds."""
 STATES = {"crash": "crashed", "power off": "powered off", "stop": "stopped", "leave": "left", "pause": "paused"}
 
 
@@ -32,7 +36,7 @@ class Machine:
     """A simulated machine with a disk, an address and one node.
 
     Attributes:
-        name: The name of the machine and its node, such as "a1".
+        name: The name of the machine and its node, such as "a1". A temporary node's name also has a suffix.
         zone: The name of its zone.
         address: Its IP address.
     """
@@ -82,7 +86,14 @@ class Simulation:
     """
 
     def __init__(
-        self, topology: Topology, file: ConfigFile, observer: Observer, steps: Steps, programs: Programs, rng: Random
+        self,
+        topology: Topology,
+        file: ConfigFile,
+        observer: Observer,
+        steps: Steps,
+        programs: Programs,
+        rng: Random,
+        deployment: Deployment | None = None,
     ) -> None:
         self.random: Random = rng
         self._machines = {host.name: Machine(host, topology.zones[host.name]) for host in topology.machines()}
@@ -91,6 +102,7 @@ class Simulation:
         self._observer = observer
         self._steps = steps
         self._programs = programs
+        self._deployment = deployment or Deployment(topology.zones, None, rng, is_temporary=False)
         self._deployments: list[tuple[tuple[Target, ...], Callable[[operations.Machine], None]]] = []
         """What has been installed on which targets, for the machines that are added to them."""
         self._deploy((), checks.install)
@@ -192,27 +204,37 @@ class Simulation:
         """Cut the power. The machines are then silent."""
         await self._step(self._power_off, targets)
 
-    async def stop(self, *targets: Target) -> None:
-        """Stop the nodes, as SIGTERM does. They announce a restart, or leave if they have `leave_on_terminate`.
+    async def stop(self, *targets: Target, handles_sigterm: bool = True) -> None:
+        """Stop the nodes, as SIGTERM does. The row's `endings` say what each node did.
 
-        A node with an asyncio program leaves, unless the program's cleanup calls `close` or `close_for_restart`.
+        Args:
+            *targets: The machines or zones to stop.
+            handles_sigterm: If True, a node announces a restart as an agent does, or leaves if it is temporary or has
+                `leave_on_terminate`. An asyncio program is canceled, and its node leaves unless the cleanup calls
+                `close` or `close_for_restart`. Pass False for a program without a signal handler: it is killed as by
+                `crash`, and its node leaves first only if it is temporary or has `leave_on_terminate`.
         """
-        await self._step(self._stop, targets)
+        await self._step(partial(self._stop, handles_sigterm=_read_handles_sigterm(handles_sigterm)), targets)
 
     async def leave(self, *targets: Target) -> None:
         """Make the nodes leave the cluster and exit, as Ctrl-C does."""
         await self._step(self._leave, targets)
 
     async def start(self, *targets: Target) -> None:
-        """Start the nodes again, with their disks and programs, and with three running machines as seeds."""
+        """Start the nodes again, with their programs and, unless they are temporary, their disks.
+
+        They join through the `seeds` of `simulate`, or by default through three running machines.
+        """
         await self._step(self._start, targets)
 
-    async def restart(self, *targets: Target, downtime: Duration = 0) -> None:
-        """Stop the running nodes, wait for `downtime`, and start them again. The result has a row for each half."""
-        await self._step(partial(self._restart, read_seconds("downtime", downtime)), targets)
+    async def restart(self, *targets: Target, downtime: Duration = 0, handles_sigterm: bool = True) -> None:
+        """`stop` the running nodes, wait for `downtime`, and start them again. The result has a row for each half."""
+        downtime_s = read_seconds("downtime", downtime)
+        handles_sigterm = _read_handles_sigterm(handles_sigterm)
+        await self._step(partial(self._restart, downtime_s, handles_sigterm=handles_sigterm), targets)
 
     async def add(self, count: int = 1, zone: str | None = None) -> list[Machine]:
-        """Start new machines, which join through three that they can reach, and return them.
+        """Start new machines and return them. They join through the `seeds`, or else three that they can reach.
 
         They get the settings, programs, services and network faults of their zone.
 
@@ -257,34 +279,61 @@ class Simulation:
         self._programs.kill(hosts)
         await _each(hosts, operations.Machine.lose)
 
-    async def _stop(self, targets: tuple[Target, ...]) -> None:
-        await self._shut_down("stop", targets, _terminate)
+    async def _stop(self, targets: tuple[Target, ...], *, handles_sigterm: bool) -> None:
+        if handles_sigterm:
+            await self._shut_down("stop", targets, _terminate, handles_sigterm=True)
+        else:
+            await self._end_processes("stop", targets, self._terminate_unhandled, handles_sigterm=False)
+
+    async def _terminate_unhandled(self, host: operations.Machine) -> None:
+        """End a process as Shoal's own handler of SIGTERM does, or else as the signal's default action does."""
+        node = host.node
+        if node.config.leave_on_terminate:
+            await _leave_before_dying(host)
+        self._programs.kill([host])
+        if host.runs(node):
+            await host.crash()
 
     async def _leave(self, targets: tuple[Target, ...]) -> None:
         await self._shut_down("leave", targets, operations.Machine.leave)
 
-    async def _shut_down(self, verb: str, targets: tuple[Target, ...], default: Ending) -> None:
+    async def _shut_down(
+        self, verb: str, targets: tuple[Target, ...], default: Ending, handles_sigterm: bool | None = None
+    ) -> None:
         endings = await self._programs.interrupt(self._select(verb, targets, _is_running))
-        await _each(self._take_down(verb, targets, _is_running), lambda host: endings.get(host, default)(host))
+        await self._end_processes(verb, targets, lambda host: endings.get(host, default)(host), handles_sigterm)
+
+    async def _end_processes(
+        self, verb: str, targets: tuple[Target, ...], ending: Ending, handles_sigterm: bool | None
+    ) -> None:
+        hosts = self._select(verb, targets, _is_running)
+        nodes = {host.name: host.node for host in hosts}
+        tally = self._record_down(verb, targets, hosts)
+        try:
+            await _each(hosts, ending)
+        finally:
+            tally.handles_sigterm = handles_sigterm
+            tally.endings = {name: _describe_ending(node) for name, node in nodes.items()}
 
     async def _start(self, targets: tuple[Target, ...]) -> None:
         await self._start_those(targets, lambda host: not host.is_running)
 
     async def _start_those(self, targets: tuple[Target, ...], applies: "_Filter") -> None:
-        hosts = self._bring_up("start", targets, applies)
+        hosts = self._prepare_start("start", targets, applies)
+        self._deployment.record_restart(host.name for host in hosts if host.name in self._programs.installed_on)
         self._programs.kill(hosts)
         seeds = list(filter(_is_running, self._hosts())) or hosts
         await _start_all(hosts, seeds)
 
     async def _add(self, targets: tuple[Target, ...]) -> None:
         others = [host for host in self._hosts() if host.name not in targets]
-        hosts = self._bring_up("add", targets, lambda host: not host.is_running)
+        hosts = self._prepare_start("add", targets, lambda host: not host.is_running)
         reachable = [one for one in others if _is_running(one) and self._topology.are_linked(one, hosts[0])]
         await _start_all(hosts, reachable or others)
 
-    async def _restart(self, downtime_s: float, targets: tuple[Target, ...]) -> None:
+    async def _restart(self, downtime_s: float, targets: tuple[Target, ...], *, handles_sigterm: bool) -> None:
         hosts = self._select("restart", targets, _is_running)
-        await self._stop(targets)
+        await self._stop(targets, handles_sigterm=handles_sigterm)
         if downtime_s:
             await trio.sleep(downtime_s)
         await self._start_those(targets, hosts.__contains__)
@@ -381,8 +430,15 @@ class Simulation:
 
     def _take_down(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
         hosts = self._select(verb, targets, applies)
-        self._observer.record(_describe(verb, targets), down=[host.name for host in hosts], state=STATES[verb])
+        self._record_down(verb, targets, hosts)
         return hosts
+
+    def _record_down(self, verb: str, targets: tuple[Target, ...], hosts: list[operations.Machine]) -> Tally:
+        return self._observer.record(_describe(verb, targets), down=[host.name for host in hosts], state=STATES[verb])
+
+    def _prepare_start(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
+        self._deployment.prepare(self._select(verb, targets, applies), self._hosts())
+        return self._bring_up(verb, targets, applies)
 
     def _bring_up(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
         hosts = self._select(verb, targets, applies)
@@ -430,6 +486,31 @@ async def _start_all(hosts: list[operations.Machine], seeds: list[operations.Mac
 
 async def _terminate(host: operations.Machine) -> None:
     await (host.leave() if host.node.config.leave_on_terminate else host.stop())
+
+
+async def _leave_before_dying(host: operations.Machine) -> None:
+    """Leave inside the node's process, whose programs keep running until the leave has spread."""
+    has_left = trio.Event()
+
+    async def leave(node: Node) -> None:
+        await node._leave_before_dying(has_left.set)
+        has_left.set()
+
+    host.spawn(leave)
+    with trio.move_on_after(LEAVE_LONGEST_S):
+        await has_left.wait()
+
+
+def _describe_ending(node: Node) -> str:
+    if node.is_leaving:
+        return LEFT
+    return ANNOUNCED_RESTART if node.engine.local.record.stop_grace_s else EXITED
+
+
+def _read_handles_sigterm(value: bool) -> bool:
+    if type(value) is not bool:
+        raise invalid("handles_sigterm", "True or False", value)
+    return value
 
 
 def _is_running(host: operations.Machine) -> bool:

@@ -31,6 +31,8 @@ class Tally:
     node_seconds: float = 0.0
     is_long: bool = False
     """Whether it lasted long enough for a rate to mean something."""
+    handles_sigterm: bool | None = None
+    endings: dict[str, str] = field(default_factory=dict)
 
     def notice(self, now: float) -> None:
         """Record that a node has noticed one of the changes."""
@@ -71,6 +73,8 @@ class Tally:
             empty_lookups=seconds(EMPTY),
             unmeasured=unmeasured,
             ongoing=tuple(ongoing),
+            handles_sigterm=self.handles_sigterm,
+            endings=self.endings.copy(),
         )
 
 

@@ -353,7 +353,7 @@ def test_mixing_up_the_libraries_is_explained():
 
 async def use_cluster_before_asyncio(cluster):
     await cluster.joined()
-    print(cluster.local.is_local)
+    assert cluster.local.is_local
     await asyncio.sleep(1)
 
 
