@@ -1,8 +1,11 @@
 """An asyncio worker pool. test_asyncio_pool.py runs the same `worker` on simulated machines.
 
-shoal keys new cluster.key
-python examples/asyncio_pool.py 7946                  # the first worker
-python examples/asyncio_pool.py 7947 127.0.0.1:7946   # each further worker, on its own port
+    shoal keys new cluster.key
+    python examples/asyncio_pool.py 7946 127.0.0.1:7946 127.0.0.1:7947   # a worker's own port, and then the seeds
+    python examples/asyncio_pool.py 7947 127.0.0.1:7946 127.0.0.1:7947
+
+Every worker has the same seeds, including the first. A temporary node remembers no peers, so without seeds a restarted
+worker would run every job until the others found it.
 """
 
 import asyncio
@@ -19,7 +22,8 @@ JOBS = [f"job {number}" for number in range(12)]
 
 async def worker(cluster: aio.Cluster, run_jobs: Callable[[str, list[str]], None]) -> None:
     """Run the jobs that this worker owns, once a second."""
-    await cluster.joined()
+    with suppress(TimeoutError):  # no seed is running, so this is the first worker
+        await cluster.joined(timeout=5)
     await cluster.register("worker")
     ring = Ring(cluster)
     while True:
@@ -40,5 +44,7 @@ async def main(port: str, *seeds: str) -> None:
 
 
 if __name__ == "__main__":
+    if not sys.argv[2:]:
+        sys.exit(__doc__)
     with suppress(KeyboardInterrupt):
         asyncio.run(main(*sys.argv[1:]))

@@ -1,9 +1,12 @@
 """Roll out a version with an event, then use a query to check who runs it.
 
     shoal keys new cluster.key
-    python examples/deploy.py serve 7946                  # the first server
-    python examples/deploy.py serve 7947 127.0.0.1:7946   # each further server, on its own port
-    python examples/deploy.py release v2 127.0.0.1:7946
+    python examples/deploy.py serve 7946 127.0.0.1:7946 127.0.0.1:7947   # a server's own port, and then the seeds
+    python examples/deploy.py serve 7947 127.0.0.1:7946 127.0.0.1:7947
+    python examples/deploy.py release v2 127.0.0.1:7946 127.0.0.1:7947
+
+Every server has the same seeds, including the first. A temporary node remembers no peers, so without seeds a restarted
+server would miss releases until the others found it.
 
 `release` prints each server's version, and fails unless all of them report the new one. With an agent in the cluster,
 `shoal event deploy v2` and `shoal query version` do the same from a shell.
@@ -83,10 +86,10 @@ async def release(version: str, *seeds: str) -> str | None:
 
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case ["serve", port, *seeds]:
+        case ["serve", port, *seeds] if seeds:
             with suppress(KeyboardInterrupt):
                 asyncio.run(serve(port, *seeds))
-        case ["release", version, *seeds]:
+        case ["release", version, *seeds] if seeds:
             sys.exit(asyncio.run(release(version, *seeds)))
         case _:
             sys.exit(__doc__)

@@ -2,17 +2,21 @@
 
     pip install fastapi uvicorn
     shoal keys new cluster.key
-    PORT=8001 uvicorn --app-dir examples fastapi_app:app --port 8001
-    PORT=8002 SEEDS=127.0.0.1:7946 GOSSIP=127.0.0.1:0 uvicorn --app-dir examples fastapi_app:app --port 8002
+    export SEEDS="127.0.0.1:7946 127.0.0.1:7947"
+    PORT=8001 GOSSIP=127.0.0.1:7946 uvicorn --app-dir examples fastapi_app:app --port 8001
+    PORT=8002 GOSSIP=127.0.0.1:7947 uvicorn --app-dir examples fastapi_app:app --port 8002
     curl -L -X PUT '127.0.0.1:8001/cache/color?value=blue'
     curl -L 127.0.0.1:8002/cache/color
+
+Every process has the same seeds, including the first. A temporary node remembers no peers, so without seeds a restarted
+process would claim every key until the others found it.
 
 Run one worker per port: a redirect cannot select among workers that share a port.
 """
 
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from urllib.parse import quote
 
 from fastapi import FastAPI, HTTPException
@@ -31,11 +35,13 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     config = shoal.Config.lan(
         name="cache",
         bind=os.environ.get("GOSSIP", "127.0.0.1:7946"),
-        join=os.environ.get("SEEDS", "").split(),
+        join=os.environ["SEEDS"].split(),
         key_file="cluster.key",
         tags={"role": "cache", "url": f"http://127.0.0.1:{os.environ['PORT']}"},
     )
     async with aio.Cluster(config, is_temporary=True) as cluster:
+        with suppress(TimeoutError):  # no seed is running, so this is the first process
+            await cluster.joined(timeout=5)
         app.state.cluster, app.state.ring = cluster, Ring(cluster, tags={"role": "cache"})
         yield
 

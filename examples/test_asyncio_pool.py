@@ -1,4 +1,4 @@
-"""Take the workers of asyncio_pool.py through a split, a crash and a scale-out. Run it with `pytest -s`."""
+"""Take the workers of asyncio_pool.py through a split, a crash, a scale-out and a deploy. Use `pytest -s`."""
 
 import trio
 from asyncio_pool import JOBS, worker
@@ -39,3 +39,19 @@ def test_jobs_have_two_owners_during_a_split() -> None:
     print(result)
     assert result.false_verdicts == 0
     assert not any(fault.ongoing or fault.unmeasured for fault in result.faults)
+
+
+async def deploy(sim: Simulation) -> int:
+    """Restart the first worker, and return for how many seconds some worker ran every job."""
+    job_counts: list[int] = []
+    sim.run_asyncio(lambda cluster: worker(cluster, lambda _, jobs: job_counts.append(len(jobs))))
+    await trio.sleep(5)
+    await sim.restart("n1", handles_sigterm=False)  # the program has no signal handler
+    await trio.sleep(40)
+    return job_counts.count(len(JOBS))
+
+
+def test_first_worker_needs_seeds_to_restart() -> None:
+    """Simulate the nodes as `main` configures them. A worker that is the only seed has nobody to ask."""
+    assert simulate(deploy, 3, profile="local", is_temporary=True, seeds=["n1", "n2"]).value == 0
+    assert simulate(deploy, 3, profile="local", is_temporary=True, seeds=["n1"]).value > 0

@@ -1,8 +1,11 @@
 """Workers that divide jobs among themselves without a queue, by hashing each job to a live member.
 
     shoal keys new cluster.key
-    python examples/worker_pool.py 7946                  # the first worker
-    python examples/worker_pool.py 7947 127.0.0.1:7946   # each further worker, on its own port
+    python examples/worker_pool.py 7946 127.0.0.1:7946 127.0.0.1:7947   # a worker's own port, and then the seeds
+    python examples/worker_pool.py 7947 127.0.0.1:7946 127.0.0.1:7947
+
+Every worker has the same seeds, including the first. A temporary node remembers no peers, so without seeds a restarted
+worker would run every job until the others found it.
 
 Stop a worker with Ctrl-C or kill -9, and the others take over its jobs. While membership is changing, two workers can
 both own a job, so jobs must be safe to run twice.
@@ -30,7 +33,8 @@ def main(port: str, *seeds: str) -> None:
         restart_grace=0,  # take over a crashed worker's jobs without waiting for it to restart
     )
     with blocking.Cluster(config, is_temporary=True) as cluster:
-        cluster.joined()
+        with suppress(TimeoutError):  # no seed is running, so this is the first worker
+            cluster.joined(timeout=5)
         ring = Ring(cluster, tags={"role": "worker"})
         while True:
             mine = [job for job in JOBS if ring.owner(job).is_local]
@@ -39,5 +43,7 @@ def main(port: str, *seeds: str) -> None:
 
 
 if __name__ == "__main__":
+    if not sys.argv[2:]:
+        sys.exit(__doc__)
     with suppress(KeyboardInterrupt):
         main(*sys.argv[1:])

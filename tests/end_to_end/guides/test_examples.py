@@ -129,10 +129,11 @@ def test_simulated_asyncio_worker_runs_as_real_processes(seed: blocking.Cluster,
         return [jobs.count("job") for jobs in latest.values()]
 
     program = str(EXAMPLES / "asyncio_pool.py")
-    port = free_port()
+    ports = (free_port(), free_port())
+    seeds = [f"127.0.0.1:{port}" for port in ports]
     with (
-        running_example(tmp_path, program, str(port)) as first,
-        running_example(tmp_path, program, str(free_port()), f"127.0.0.1:{port}"),
+        running_example(tmp_path, program, str(ports[0]), *seeds) as first,
+        running_example(tmp_path, program, str(ports[1]), *seeds),
     ):
         wait_until("two workers share the jobs", lambda: len(shares()) == 2 and sum(shares()) == 12, 30.0)
         first.kill()
