@@ -96,6 +96,7 @@ nav:
       - Troubleshooting: troubleshooting.md
       - Security: security.md
   - Develop:
+      - Python services: python-services.md
       - Embedding a node: embedding.md
       - Testing your program: testing.md
       - Simulate your cluster: simulations.md
@@ -112,6 +113,7 @@ nav:
           - asyncio: python-aio.md
           - Trio: python-trio.md
           - HTTP client: python-client.md
+          - Calling and offering: python-discovery.md
           - Testing: python-testing.md
       - Performance: performance.md
       - Older releases and deprecated names: older-releases.md

@@ -1,6 +1,7 @@
 """Reads the arguments of the Python interfaces. Each function returns the plain form, or raises `InvalidRequest`."""
 
 from collections.abc import Iterable, Mapping
+from enum import Enum
 from math import isnan
 from reprlib import repr as abbreviate
 from typing import Any, SupportsFloat
@@ -98,3 +99,17 @@ def as_definition(name: object, port: object, fields: Mapping[str, object]) -> d
     if check := definition.pop("check", None):
         definition["checks"] = [*as_list(check), *lists.get("checks", ())]
     return definition
+
+
+def as_json(value: Any) -> Any:
+    """Convert a definition to the types that its reader expects."""
+    match value:
+        case Mapping():
+            return {as_text("a key", key): as_json(item) for key, item in value.items()}
+        case list() | tuple():
+            return list(map(as_json, value))
+        case Enum():
+            return as_json(value.value)
+        case str() | int() | float() | None:
+            return value
+    raise invalid("a field of a service", "a string, number, list or mapping", value)

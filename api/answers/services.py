@@ -114,6 +114,8 @@ class InstanceAnswer(TypedDict):
     """Null unless the instance or its node is in maintenance, in which case `status` is critical."""
     datacenter: NotRequired[str]
     """The datacenter of its node. Older agents omit it."""
+    weight: NotRequired[int]
+    """With `?resolve_in`, its weight in an SRV record."""
 
 
 class FailingCheckAnswer(TypedDict):
@@ -208,6 +210,8 @@ class InstancesAnswer(TypedDict):
     instances: Sequence[InstanceAnswer]
     failovers: NotRequired[int]
     """With `?failover`, how many datacenters were tried after this node's."""
+    datacenter: NotRequired[str]
+    """With `?resolve_in`, the datacenter of the instances."""
     datacenters: NotRequired[Sequence[str]]
     """This node's datacenter and those with an instance, whatever the filters, in lowercase. Older agents omit it."""
     partial: NotRequired[bool]

@@ -26,7 +26,6 @@ from shoal.api.facade.service_health import HealthFilter, Instance
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import Address
-from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
 from shoal.protocol.catalog.registration import OWN_SERVICE
 
@@ -318,7 +317,7 @@ class Zone:
                 glue = encode_glue(addresses, ttl)
             else:
                 continue
-            weight = service.weights[instance.status is CheckStatus.WARNING]
+            weight = service.weight_when(instance.status)
             found[records.srv_record(lookup.owner, ttl, weight, service.port, target, glue)] = None
         return tuple(found)
 

@@ -28,6 +28,8 @@ class Lookup:
     """The only datacenter, or empty for all. With `fails_over`, the first to try, or empty for this node's."""
     fails_over: bool = False
     """Whether to return the usable instances of the first datacenter that has any."""
+    is_for_dns: bool = False
+    """Whether Shoal's own APIs must list the same instances as DNS, even those that `as_registered` would drop."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "tags", frozenset(map(str.lower, self.tags)))
@@ -52,6 +54,13 @@ class Lookup:
     def has_tags(self, instance: Instance) -> bool:
         """Return whether an instance has all the tags."""
         return self.tags.issubset(map(str.lower, instance.service.value.tags))
+
+
+def as_in_dns(facade: Facade, service: str, tags: Iterable[str], datacenter: str, *, fails_over: bool) -> Lookup:
+    """Return the lookup that a `service` name stands for, or with `fails_over` a `query` name."""
+    health = HealthFilter.for_dns(only_passing=facade.config.dns_only_passing)
+    datacenter = datacenter or facade.catalog.datacenter
+    return Lookup(service, frozenset(tags), health, datacenter, fails_over, is_for_dns=True)
 
 
 def find(facade: Facade, lookup: Lookup, *, with_checks: bool = True) -> Steps[Selection]:
@@ -95,6 +104,8 @@ def as_registered(lookup: Lookup, instances: list[Instance]) -> Steps[list[Insta
 
     A datacenter loses the instances with another spelling only if it has some with the requested one.
     """
+    if lookup.is_for_dns:
+        return instances
     if lookup.service.lower() == OWN_SERVICE:
         return []
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, redact_checks
-from shoal.api.facade.lookup import Lookup, as_registered, find
+from shoal.api.facade.lookup import Lookup, as_in_dns, as_registered, find
 from shoal.api.facade.service_health import (
     HealthFilter,
     Instance,
@@ -58,6 +58,10 @@ DETAIL: Final = Parameter("detail", "Also list each node's instances and failing
 FAILOVER: Final = Parameter(
     "failover", "Return only the healthy instances of this datacenter, or else of the nearest that has any.", bool
 )
+RESOLVE_IN: Final = Parameter(
+    "resolve_in",
+    "Return the instances that DNS lists for this datacenter, with their weights. An empty value means the agent's.",
+)
 NO_SERVICES: Final = JsonList(())
 
 Fields = dict[str, object]
@@ -88,6 +92,7 @@ class ServiceListRoutes(Handlers):
         PASSING,
         SERVICE_TAG,
         FAILOVER,
+        RESOLVE_IN,
         INDEX,
         WAIT,
         PRETTY,
@@ -100,8 +105,12 @@ class ServiceListRoutes(Handlers):
         Case is ignored, except that instances with exactly this name hide the others of their datacenter.
         """
         query = request.query()
+        tags = frozenset(query.every("tag"))
+        fails_over = query.switch("failover")
         health = HealthFilter.for_listing(only_passing=query.switch("passing"))
-        lookup = Lookup(name, frozenset(query.every("tag")), health, fails_over=query.switch("failover"))
+        lookup = Lookup(name, tags, health, fails_over=fails_over)
+        for datacenter in query.every("resolve_in")[:1]:
+            lookup = as_in_dns(self._facade, name, tags, datacenter, fails_over=fails_over)
         index = self._index_when_due(request, lookup.watches)
         return self._build(request, lookup.watches, index, list_instances(request, self._facade, lookup))
 
@@ -187,7 +196,8 @@ def list_instances(request: Request, facade: Facade, lookup: Lookup) -> Steps[Fi
     if not instances:
         require_certainty(request, catalog, selection.cut_off_reason)
     yield from limit_repeats([one.node_checks for one in instances])
-    answers = (instance_answer(one, redact_checks(one.checks, request.is_redacted)) for one in instances)
+    describe = _weighted_answer if lookup.is_for_dns else instance_answer
+    answers = (describe(one, redact_checks(one.checks, request.is_redacted)) for one in instances)
     fields: Fields = {
         "service": lookup.service,
         "instances": JsonList(answers),
@@ -195,7 +205,13 @@ def list_instances(request: Request, facade: Facade, lookup: Lookup) -> Steps[Fi
     }
     if lookup.fails_over:
         fields["failovers"] = selection.failovers
+    if lookup.is_for_dns:
+        fields["datacenter"] = selection.datacenter
     return fields
+
+
+def _weighted_answer(instance: Instance, checks: Iterable[ListedCheck]) -> InstanceAnswer:
+    return {**instance_answer(instance, checks), "weight": instance.service.value.weight_when(instance.status)}
 
 
 def list_nodes(catalog: CatalogView, is_detailed: bool) -> Steps[Fields]:

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -34,8 +35,9 @@ from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.processes.private_network import why_no_network
 
 RELEASE = "0.3.0"
-PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "propagation", "failover")
-ON_SWITCH = {"propagation", "failover"}
+PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "propagation", "failover", "calls")
+WITH_CONSUL = {"propagation", "failover"}
+ON_SWITCH = {*WITH_CONSUL, "calls"}
 """The parts in which each agent has its own network."""
 PREVIOUS_RELEASE = "0.6.0"
 RECENT_RELEASES = (PREVIOUS_RELEASE, "0.5.0", "0.4.0")
@@ -53,6 +55,7 @@ SCRAPED_SERVICE_COUNTS = (20, 2_000)
 READ_CATALOGS = {3: Catalog(3, 300, service_count=300), 201: Catalog(3, 1_340, service_count=20)}
 """By the number of instances of each service."""
 READ_ROUNDS = 9
+CALLING_HOST_COUNT = 4
 
 # Each row is the key of a figure, its label and its unit.
 CHANGE_ROWS = (
@@ -156,10 +159,13 @@ def command(
 
     `external` measures idle agents and newcomers with 0 and 999 external entries, in alternating rounds with 0.6.0. It
     needs root, and takes half an hour. With `--only external`, --agents sets its size and selects no other part.
+
+    `calls` sends requests through `shoal.httpx` during a rolling restart, a kill, restarts of agents and a power cut.
+    It needs root, httpx, FastAPI and uvicorn, and takes two minutes. With `--only calls`, --agents and --loss apply.
     """
     machine = this_machine()
-    selects_propagation = products or rows or loss or (agents and "external" not in only)
-    parts = {*only, "propagation"} if selects_propagation else set(only or PARTS)
+    parts = _choose_parts(only, has_filter=bool(products or rows), has_size=bool(agents), has_loss=bool(loss))
+    calling_host_count = agents or CALLING_HOST_COUNT
     if is_alone and products:
         raise click.UsageError("--alone cannot be combined with --product")
     products = ("shoal",) if is_alone else products or tuple(PRODUCTS)
@@ -169,7 +175,7 @@ def command(
     plan = Plan(rows or tuple(WORKLOADS), loss)
     if is_tiny:
         plan = replace(plan, lone_count=2, steady_s=1, deploy_s=1)
-    needs_consul = ("changes" in parts and not is_alone) or (parts & ON_SWITCH and "consul" in products)
+    needs_consul = ("changes" in parts and not is_alone) or (parts & WITH_CONSUL and "consul" in products)
     _check_networks(parts)
     failures: list[str] = []
     figures: list[Figure] = []
@@ -189,6 +195,8 @@ def command(
                 measured, failed = measure_failover(directory, compared, TINY_SCHEDULE if is_tiny else SCHEDULE)
                 figures += measured
                 failures += failed
+            if "calls" in parts:
+                figures += _measure_calls(directory, calling_host_count, loss, is_tiny=is_tiny)
     except (InvalidRequest, ExpectationFailed) as error:
         raise click.ClickException(str(error)) from None
     if as_json:
@@ -201,6 +209,15 @@ def command(
     if failures:
         raise click.ClickException("; ".join(failures))
     return 0
+
+
+def _choose_parts(only: Sequence[str], *, has_filter: bool, has_size: bool, has_loss: bool) -> set[str]:
+    """Return the parts to run. An option that no chosen part uses selects `propagation`."""
+    is_loss_unused = has_loss and "calls" not in only
+    is_size_unused = has_size and {"external", "calls"}.isdisjoint(only)
+    if has_filter or is_loss_unused or is_size_unused:
+        return {*only, "propagation"}
+    return set(only or PARTS)
 
 
 def _check_networks(parts: set[str]) -> None:
@@ -316,6 +333,15 @@ def _measure_reads(directory: Path, trees: Mapping[str, Path], *, is_tiny: bool)
         for name, own in measured.items():
             samples[name] |= {f"{count} instances {key}": values for key, values in own.items()}
     return samples
+
+
+def _measure_calls(directory: Path, host_count: int, loss_percent: int, *, is_tiny: bool) -> Iterator[Figure]:
+    if missing := [name for name in ("httpx", "fastapi", "uvicorn") if find_spec(name) is None]:
+        raise click.ClickException(f"cannot measure calls: run `pip install {' '.join(missing)}`")
+    from shoal.benchmarks.discovery import calls
+
+    scale = calls.TINY_SCALE if is_tiny else calls.SCALE
+    return calls.measure_calls(directory / "calls", host_count, loss_percent, scale)
 
 
 def _summarize(samples: Mapping[str, Samples], rows: Sequence[tuple[str, str, str]], baseline: str) -> Iterator[Figure]:

@@ -30,14 +30,14 @@ def describe_crash(error: BaseException) -> str:
 def log_crash(error: BaseException) -> None:
     """Log an error with its traceback. If the program has not configured logging, write it to standard error."""
     cause = describe_crash(error)
-    if _has_output(_log):
+    if has_output(_log):
         _log.error(MESSAGE, cause, exc_info=error, extra={log.FIELDS: {}})  # exempt from the repeat limit
     elif sys.stderr is not None:
         trace = "".join(traceback.format_exception(error)).rstrip()
         log.print_error(f"shoal: {MESSAGE % cause}\n{trace}")
 
 
-def _has_output(logger: logging.Logger) -> bool:
+def has_output(logger: logging.Logger) -> bool:
     """Like `Logger.hasHandlers`, but ignore null handlers. `dictConfig` disables existing loggers by default."""
     if logger.disabled:
         return False

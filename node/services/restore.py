@@ -15,10 +15,11 @@ from typing import Any, TypeVar
 
 from shoal.node.config.config import Config, Definitions
 from shoal.node.config.load import log_warnings
+from shoal.node.process.log import log_event
 from shoal.node.runtime.host import wall_time
 from shoal.node.services.checks.states import HEARTBEAT_EVERY_S
 from shoal.node.services.registry import ServiceRegistry
-from shoal.node.storage.services import CONFIGURED, NODE, Edit, StoredServices, StoredState
+from shoal.node.storage.services import CONFIGURED, NODE, TEMPORARY, Edit, StoredServices, StoredState
 from shoal.protocol.catalog.check import CheckKind, CheckStatus, maintenance_check
 from shoal.protocol.catalog.definition import CheckDefinition, check_definition
 from shoal.protocol.catalog.service import Service, name_service
@@ -53,6 +54,9 @@ async def restore_services(
     """
     services = registry.store
     found = services.load()
+    if ended := _plan_ended(found):
+        await services.save(ended)
+        found = services.load()
     now = unix_time()
     heartbeat = -inf if had_left else services.load_heartbeat()
     changed = _changed_checks(found, config.definitions)
@@ -67,9 +71,28 @@ async def restore_services(
     log_warnings(config.definitions)
     for change in await registry.configure(config.definitions):
         _log.info("%s", change)
+    if not is_dry_run:
+        _log_restored(registry, found)
     await services.save_heartbeat(now)
     is_upgrade = heartbeat is None and bool(found.checks) and not is_dry_run
     await registry.resume({id: state.status for id, state in states.items()}, UPGRADE_WAIT_S if is_upgrade else 0.0)
+
+
+def _plan_ended(found: StoredServices) -> Edit:
+    """Plan the removal of the services that were registered only for an earlier run, with all that belongs to them."""
+    ids = {id for id in found.services if found.token_ids.get(("services", id)) == TEMPORARY}
+    return Edit(
+        services=dict.fromkeys(sorted(ids)),
+        checks={id: None for id, check in found.checks.items() if check.service_id in ids},
+        maintenance={id: None for id in found.maintenance if id in ids},
+    )
+
+
+def _log_restored(registry: ServiceRegistry, found: StoredServices) -> None:
+    """Name the services that no file defines, since nothing else explains why they are listed."""
+    for id, service in registry.services().items():
+        if id in found.services and found.token_ids.get(("services", id)) != CONFIGURED:
+            log_event(_log, logging.INFO, "service-restored", name=service.name, id=id, port=service.port)
 
 
 def _changed_checks(found: StoredServices, definitions: Definitions) -> dict[str, CheckDefinition]:

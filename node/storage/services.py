@@ -19,6 +19,8 @@ NODE = ""
 
 CONFIGURED = "config"
 """Stored in place of a token id for entries that come from a config file."""
+TEMPORARY = "temporary"
+"""Likewise, for an embedding program's entries that end with its run."""
 
 Registered = tuple[Literal["services", "checks", "maintenance"], str]
 """A table and an id in it."""

@@ -103,6 +103,14 @@ class Driver:
         for kind in types:
             self._handlers.setdefault(kind, []).append((handler, is_core))
 
+    def subscribe_first(self, handler: Callable[[Any], None], *types: type[Effect]) -> None:
+        """Call `handler` before the others, unless it is subscribed already. Any thread may call this."""
+        entry = (handler, False)
+        for kind in types:
+            handlers = self._handlers.get(kind, [])
+            if entry not in handlers:
+                self._handlers[kind] = [entry, *handlers]  # a new list, because the old one may be in use
+
     @property
     def now(self) -> float:
         """The engine's clock: seconds, monotonic."""

@@ -23,6 +23,7 @@ from shoal.protocol.catalog.bounds import (
     TAGS_MAX,
     WEIGHT_MAX,
 )
+from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.wire.field import (
     FIELDS_MAX,
@@ -75,6 +76,11 @@ class Service:
     def has_dns_name(self) -> bool:
         """Whether its name fits in one DNS label."""
         return "." not in self.name and len(self.name.encode()) <= 63
+
+    def weight_when(self, status: CheckStatus) -> int:
+        """Return its share of the traffic while it is passing or warning."""
+        passing, warning = self.weights
+        return warning if status is CheckStatus.WARNING else passing
 
     def describe_excess(self) -> str:
         """Say how it exceeds the limits of older releases. Return an empty string if every member can read it."""

@@ -15,7 +15,9 @@ WAIT_S = 60
 
 
 def check_failover(params: list[tuple[str, str]], answer: InstancesAnswer) -> InstancesAnswer:
-    """Return a response, unless an older agent has ignored `failover` and listed every instance."""
+    """Return a response, unless an older agent has ignored `failover` or `resolve_in`, and listed every instance."""
+    if "resolve_in" in dict(params) and "datacenter" not in answer:
+        raise ClientError("this agent cannot resolve names for programs: upgrade it")
     if "failover" in dict(params) and "failovers" not in answer:
         raise ClientError("this agent does not support failover lookups: upgrade it")
     return answer

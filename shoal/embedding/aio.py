@@ -153,11 +153,12 @@ class Cluster(BaseCluster):
         """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
 
         Args:
-            name: The service's name, or a whole `Service`, which can be combined only with `checks`.
+            name: The service's name, or a whole `Service`, which can be combined only with `checks` and `is_temporary`.
             port: The port that it listens on.
             **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path`,
                 `required_tags` and `enable_tag_override`, as in a configuration file. A check is a mapping such as
-                `{"ttl": "30s"}`, or a `CheckDefinition`.
+                `{"ttl": "30s"}`, or a `CheckDefinition`. With `is_temporary=True`, the service ends with this run of
+                the node. Otherwise the next start restores it from the data directory.
 
         Raises:
             InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.

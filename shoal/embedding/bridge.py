@@ -95,6 +95,11 @@ class Bridge(ABC):
         return self.submit(lambda node: node.leave(stay=True, on_error=on_error))
 
     @property
+    def was_started(self) -> bool:
+        """Whether `start` has been called, in this process or in the one that it was forked from."""
+        return self._pid != 0
+
+    @property
     def ended_node(self) -> Node | None:
         """The node, once `stop` has ended it in this process. Any thread may then read its last state."""
         return self._node if self._is_over and self._is_stop_requested and self._pid == os.getpid() else None

@@ -9,7 +9,7 @@ from shoal.api.facade import Facade
 from shoal.embedding.bridge import Bridge
 from shoal.embedding.engine_thread import EngineThread, configure_temporary
 from shoal.embedding.feed import Feed
-from shoal.embedding.instance import Instance, InstanceWatch
+from shoal.embedding.instance import Instance, InstanceWatch, read_lookup
 from shoal.embedding.member import Member, identify
 from shoal.embedding.messaging import one_by_one, open_inbox
 from shoal.embedding.trio_node import Node, check_config
@@ -17,8 +17,6 @@ from shoal.node.arguments import (
     Addresses,
     as_addresses,
     as_statuses,
-    as_text,
-    as_texts,
 )
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
@@ -107,8 +105,9 @@ class BaseCluster:
         return self._engine.submit_sync(function).result()
 
     def _open_instances(self, name: str, passing: bool, tags: Iterable[str], failover: bool) -> Feed[list[Instance]]:
-        engine, name, tags = self._engine, as_text("the service's name", name), as_texts("tags", tags)
-        return Feed(engine, lambda: one_by_one(InstanceWatch(engine.facade, name, passing, tags, failover), list))
+        engine = self._engine
+        lookup = read_lookup(name, passing, tags, failover)
+        return Feed(engine, lambda: one_by_one(InstanceWatch(engine.facade, lookup), list))
 
     def _share_inbox(self) -> Feed[Message]:
         """Return the feed that all readers of messages share, so that a new reader can use an earlier one's pull."""

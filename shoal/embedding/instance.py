@@ -59,16 +59,18 @@ async def list_instances(
     Raises:
         CatalogUnavailable: the node is leaving in order to exit, or is cut off and knows no such instance.
     """
-    return await _look_up(facade, _read_lookup(name, passing, tags, failover))
+    return await look_up(facade, read_lookup(name, passing, tags, failover))
 
 
-def _read_lookup(name: str, passing: bool, tags: Iterable[str], failover: bool) -> Lookup:
+def read_lookup(name: str, passing: bool, tags: Iterable[str], failover: bool) -> Lookup:
+    """Validate the arguments of `instances` and `watch_service`."""
     service = as_text("the service's name", name)
     health = HealthFilter.for_listing(only_passing=passing)
     return Lookup(service, frozenset(as_texts("tags", tags)), health, fails_over=failover)
 
 
-async def _look_up(facade: Facade, lookup: Lookup) -> list[Instance]:
+async def look_up(facade: Facade, lookup: Lookup) -> list[Instance]:
+    """Like `list_instances`, for any lookup."""
     sync = facade.catalog.sync
     await sync.require_readable()
     instances: list[Instance]
@@ -115,11 +117,9 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
     While the node is cut off, an empty list is withheld.
     """
 
-    def __init__(
-        self, facade: Facade, name: str, passing: bool, tags: Iterable[str] = (), failover: bool = False
-    ) -> None:
+    def __init__(self, facade: Facade, lookup: Lookup) -> None:
         self._facade = facade
-        self._lookup = _read_lookup(name, passing, tags, failover)
+        self._lookup = lookup
         self._watches = self._lookup.watches
         self._index = 0
         self._seen: list[tuple[str, str, Service, CheckStatus]] | None = None
@@ -130,7 +130,7 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
             await catalog.wait_any(self._watches, self._index)
             index = max(map(catalog.index, self._watches))  # the catalog may change during the lookup
             try:
-                instances = await _look_up(self._facade, self._lookup)
+                instances = await look_up(self._facade, self._lookup)
             except CatalogUnavailable:
                 if not catalog.sync.is_readable:
                     raise StopAsyncIteration from None

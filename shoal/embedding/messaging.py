@@ -157,9 +157,5 @@ def _open_before_deliveries(engine: Bridge, feed: Feed[T]) -> Feed[T]:
     """Make the node open a feed before its next delivery, without waiting for its thread."""
     _pending_feeds[feed] = engine
     feed.on_opened(lambda: _pending_feeds.pop(feed))
-    handlers = engine.node.driver._handlers
-    opener = (_OpenPendingFeeds(engine), False)
-    for kind in DELIVERIES:
-        if opener not in handlers[kind]:
-            handlers[kind] = [opener, *handlers[kind]]  # a new list, because the node may be iterating over the old one
+    engine.node.driver.subscribe_first(_OpenPendingFeeds(engine), *DELIVERIES)
     return feed

@@ -31,6 +31,8 @@ _callbacks: dict[Callable[[], None], bool] = {}
 _trio_leaves: dict[Callable[[], None], threading.Event] = {}
 """What starts a leave on a Trio loop, with the event that is set when it is over."""
 _importing_pid = os.getpid()
+_owning_pid = _importing_pid
+"""The process to which the callbacks and leaves belong."""
 
 _log = logging.getLogger("shoal.node")
 
@@ -115,9 +117,10 @@ _HANDLER = _SeemsDefault(signal.SIG_DFL)
 def _handle_termination() -> None:
     if _signal.getsignal(signal.SIGTERM) is _HANDLER or signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL:
         return
+    # Pools and uvicorn put the handler aside for a while. They can restore only a plain one.
+    is_put_aside = _is_worker() or "uvicorn" in sys.modules
     try:
-        # A worker's pool may put the handler aside for a while, and must be able to restore it.
-        _signal.signal(signal.SIGTERM, _terminate if _is_worker() else _HANDLER)  # `signal.signal` would convert it
+        _signal.signal(signal.SIGTERM, _terminate if is_put_aside else _HANDLER)  # `signal.signal` would convert it
     except ValueError:
         _log.warning("this node cannot leave on SIGTERM, because it was not started in the main thread")
 
@@ -165,6 +168,7 @@ def _ignore_termination() -> None:
 
 
 def _run_callbacks(*, is_signal: bool = False) -> None:
+    _reset_in_child()
     for callback, on_terminate in _callbacks.copy().items():
         if on_terminate or not is_signal:
             _ignore_termination()
@@ -174,6 +178,7 @@ def _run_callbacks(*, is_signal: bool = False) -> None:
 def _terminate(number: int, _: FrameType | None) -> None:
     if not _is_handling():  # called by a later handler, which decides how the process ends
         return
+    _reset_in_child()
     leaves = _trio_leaves.copy()
     try:
         _run_callbacks(is_signal=True)
@@ -200,10 +205,15 @@ def _die() -> NoReturn:
 
 
 def _reset_in_child() -> None:
+    """Forget what a forked child has inherited. A signal can arrive before the fork's hooks have finished."""
+    global _owning_pid  # noqa: PLW0603
+    if _owning_pid == os.getpid():
+        return
     _trio_leaves.clear()
     for callback in _callbacks.copy():
         unregister(callback)
     _release_termination()
+    _owning_pid = os.getpid()
 
 
 os.register_at_fork(after_in_child=_reset_in_child)

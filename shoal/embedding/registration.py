@@ -8,7 +8,8 @@ from typing import Any
 from shoal.api.facade import Facade
 from shoal.api.facade.definition import read_definition
 from shoal.api.facade.service_health import NodeChecks
-from shoal.node.arguments import as_definition, as_flag, as_list, as_text, as_texts, invalid
+from shoal.node.arguments import as_definition, as_flag, as_json, as_list, as_text, as_texts, invalid
+from shoal.node.storage.services import TEMPORARY
 from shoal.protocol.catalog.check import CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl
 from shoal.protocol.catalog.service import NoSuchService, Service
@@ -19,19 +20,21 @@ _log = logging.getLogger("shoal.services")
 
 async def register(facade: Facade, name: str | Service, port: int, fields: Mapping[str, Any]) -> None:
     """Register a service that is given by its fields or as a `Service`, with checks in either form too."""
+    fields = dict(fields)
+    owner = TEMPORARY if as_flag("is_temporary", fields.pop("is_temporary", False)) else ""
     given = as_list(fields.get("checks"))
     typed = [_normalize_check(one) for one in given if isinstance(one, CheckDefinition)]
     fields = {**fields, "checks": [one for one in given if not isinstance(one, CheckDefinition)]}
     if isinstance(name, Service) and (port or len(fields) > 1):
         raise InvalidRequest("a Service already has its port and other fields: pass only checks=[...] with it")
     definition = as_definition(name.name if isinstance(name, Service) else name, port, fields)
-    service, checks, warnings = read_definition(_as_json(definition))
+    service, checks, warnings = read_definition(as_json(definition))
     if isinstance(name, Service):
         meta: Any = name.meta
         pairs = tuple(meta.items() if isinstance(meta, Mapping) else meta)
         service = replace(name, tags=tuple(as_texts("tags", name.tags)), meta=pairs)
         service = replace(service, required_tags=tuple(as_texts("required_tags", name.required_tags)))
-    await facade.services.register_service(service, [*checks, *typed], replace_checks=True)
+    await facade.services.register_service(service, [*checks, *typed], replace_checks=True, token_id=owner)
     for warning in warnings:
         _log.warning("service %r: %s", service.name, warning)
 
@@ -79,17 +82,3 @@ def _as_status(status: object) -> CheckStatus:
 def _normalize_check(check: CheckDefinition) -> CheckDefinition:
     status = _as_status(check.status) if check.status else None
     return replace(check, status=status, args=tuple(as_list(check.args or None)))
-
-
-def _as_json(value: Any) -> Any:
-    """Convert a definition to the types that its reader expects."""
-    match value:
-        case Mapping():
-            return {as_text("a key", key): _as_json(item) for key, item in value.items()}
-        case list() | tuple():
-            return list(map(_as_json, value))
-        case CheckStatus():
-            return value.value
-        case str() | int() | float() | None:
-            return value
-    raise invalid("a field of a service", "a string, number, list or mapping", value)

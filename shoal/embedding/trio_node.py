@@ -16,7 +16,7 @@ from shoal.api.facade import Facade
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.embedding import registration
 from shoal.embedding.change import BaseChanges, Lost, MemberChange, Watched
-from shoal.embedding.instance import Instance, InstanceWatch, list_instances
+from shoal.embedding.instance import Instance, InstanceWatch, list_instances, read_lookup
 from shoal.embedding.member import Member as Snapshot
 from shoal.embedding.member import identify
 from shoal.embedding.process_exit import leave_on_terminate
@@ -129,6 +129,7 @@ async def open_ignoring_signals(config: Config, *, serve_http: bool = False) -> 
 
     async def prepare(node: Node, nursery: trio.Nursery) -> None:
         node._nursery = nursery
+        node._trio_token = trio.lowlevel.current_trio_token()
         for hook in NODE_HOOKS.copy():
             hooks.enter_context(hook(node, nursery))
         if serve_http:
@@ -159,6 +160,8 @@ class Node(BaseNode):
     services: "Services"  # type: ignore[assignment]  # it delegates to the registry that it replaces
     _nursery: trio.Nursery
     """Has the node's own tasks. `open_node` sets it."""
+    _trio_token: trio.lowlevel.TrioToken
+    """Lets other threads reach the node's loop. `open_node` sets it."""
 
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         super().__init__(*arguments, **keywords)
@@ -275,11 +278,12 @@ class Node(BaseNode):
         """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
 
         Args:
-            name: The service's name, or a whole `Service`, which can be combined only with `checks`.
+            name: The service's name, or a whole `Service`, which can be combined only with `checks` and `is_temporary`.
             port: The port that it listens on.
             **fields: `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path`,
                 `required_tags` and `enable_tag_override`, as in a configuration file. A check is a mapping such as
-                `{"ttl": "30s"}`, or a `CheckDefinition`.
+                `{"ttl": "30s"}`, or a `CheckDefinition`. With `is_temporary=True`, the service ends with this run of
+                the node. Otherwise the next start restores it from the data directory.
 
         Raises:
             InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.
@@ -427,7 +431,7 @@ class Node(BaseNode):
         self, name: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> AsyncIterator[list[Instance]]:
         """Return an iterator that yields what `instances` returns: at once, and again whenever it changes."""
-        return UntilClosed(self._lifetime, InstanceWatch(self.facade, name, passing, tags, failover))
+        return UntilClosed(self._lifetime, InstanceWatch(self.facade, read_lookup(name, passing, tags, failover)))
 
     @overload
     def watch(self) -> "Changes[MemberChange]": ...

@@ -7,6 +7,7 @@ import trio
 import trio.testing
 
 from shoal.api.facade.datacenter_ranking import rerank
+from shoal.api.facade.lookup import Lookup
 from shoal.client import ClientError
 from shoal.client.service_watch import check_failover
 from shoal.embedding.instance import InstanceWatch, list_instances
@@ -293,7 +294,7 @@ async def test_filters_apply_before_the_choice():
 async def test_watchers_wake_when_another_datacenter_becomes_the_nearest():
     sites = Sites()
     sites.set(HOME, "critical")
-    watch = InstanceWatch(sites.node, "db", passing=False, failover=True)
+    watch = InstanceWatch(sites.node, Lookup("db", fails_over=True))
     index = (await sites.native()).json["index"]
     seen = []
 

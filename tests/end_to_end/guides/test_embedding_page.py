@@ -38,18 +38,18 @@ def test_documented_program_prints_the_expected_output(mark: str, tmp_path: Path
     assert done.stdout == PRINTED[mark], done.stderr
 
 
-def test_documented_program_joins_with_a_token_and_restarts_without_its_issuer(tmp_path: Path, monkeypatch) -> None:
+@pytest.mark.parametrize("options", [(), ("--tls",)])
+def test_documented_program_joins_with_the_files_of_init(tmp_path: Path, monkeypatch, options) -> None:
     (program,) = (block for block in BLOCKS if "keeps trying" in block)
     program = program.replace("0.0.0.0", "127.0.0.1")
-    config = Config.lan(name="seed", bind="127.0.0.1:0", http="127.0.0.1:0", data_dir=tmp_path / "seed")
-    with blocking.Cluster(config, serve_http=True) as seed:
-        access = ("--http", seed.http_url, "--token-file", tmp_path / "seed" / "admin.token")
-        token = run(sys.executable, "-m", "shoal", "join-token", "create", *access).stdout.strip()
-        monkeypatch.setenv("SHOAL_JOIN_TOKEN", token)
+    run(sys.executable, "-m", "shoal", "init", *options, tmp_path, check=True)
+    config = Config.lan(name="seed", bind="127.0.0.1:0", data_dir=tmp_path / "seed", key_file=tmp_path / "cluster.key")
+    with blocking.Cluster(config) as seed:
+        monkeypatch.setenv("SEEDS", seed.local.address)
         done = run(sys.executable, "-c", program, cwd=tmp_path)
-        assert done.stdout == "['app', 'seed']\n", done.stderr
+        assert done.stdout == "2\n", done.stderr
     done = run(sys.executable, "-c", program.replace("timeout=10", "timeout=0.1"), cwd=tmp_path)
-    assert done.stdout == "no member has responded yet; the node keeps trying\n['app']\n", done.stderr
+    assert done.stdout == "no member has responded yet; the node keeps trying\n1\n", done.stderr
 
 
 FRAGMENT = """\

@@ -264,9 +264,47 @@ def test_long_running_examples_of_the_guide_leave(scene, mark, number):
     token = scene.seed.ask(lambda node: node.join_tokens.create())[0]
     program = program.replace("0.0.0.0", "127.0.0.1").replace('name="n4"', 'name="n4", join_token=TOKEN')
     prelude = f"import signal; signal.signal(signal.SIGINT, signal.default_int_handler); TOKEN = {token!r}\n"
-    process = scene.start(prelude + program, SHOAL_JOIN_TOKEN=token)
+    shutil.copy(scene.directory / "seed" / "cluster.key", scene.directory)
+    process = scene.start(prelude + program, SEEDS=scene.seed.local.address)
     scene.seed.wait(members=2)
     process.send_signal(number)
     process.wait(EXIT_S)
     assert scene.seen() == "left"
     assert not scene.temporary_files
+
+
+APP = """
+import uvicorn
+async def app(scope, receive, send):
+    await receive()
+    await send({"type": "lifespan.startup.complete"})
+    print("ready")
+    await receive()
+    await send({"type": "lifespan.shutdown.complete"})
+"""
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        "with blocking.Cluster(config, is_temporary=True) as cluster: cluster.joined(); uvicorn.run(app, port=0)",
+        "blocking.Cluster(config, is_temporary=True).start().joined()",
+    ],
+    ids=["in a block", "at import time"],
+)
+def test_temporary_node_leaves_after_uvicorn_has_handled_sigterm(scene, run):
+    (scene.directory / "served.py").write_text(PRELUDE.format(leaves=False) + APP + run)
+    command = "import uvicorn; uvicorn.main(['served:app', '--port', '0'])"
+    process = scene.start("import served" if "with" in run else command)
+    process.terminate()
+    assert process.wait(EXIT_S) == -signal.SIGTERM
+    assert scene.seen() == "left"
+    assert not scene.temporary_files
+
+
+def test_child_that_is_terminated_right_after_the_fork_does_not_act_for_its_parent(scene):
+    early_signal = "import os, signal; os.register_at_fork(after_in_child=lambda: signal.raise_signal(15))\n"
+    fork = "cluster.joined(); child = os.fork(); child or os._exit(0); assert os.waitpid(child, 0)[1] == 15"
+    program = _program("`blocking.Cluster`", is_temporary=True).replace("cluster.joined()", fork)
+    scene.start(early_signal + program)
+    assert len(scene.temporary_files) == 1

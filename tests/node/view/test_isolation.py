@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from shoal import Config, Service, open_node
+from shoal.api.facade.lookup import Lookup
 from shoal.api.metrics.runtime import serf_group
 from shoal.api.nomad.event_buffer import EventBuffer
 from shoal.embedding.instance import InstanceWatch, list_instances
@@ -68,7 +69,7 @@ async def test_http_serves_own_instances_and_fails_in_place_of_none(pretty):
 async def test_watchers_learn_of_a_real_failure_only_after_the_recovery(autojump_clock):
     view = MemoryNode()
     view.add_remote("n2", remote_service("db"))
-    watch, events = InstanceWatch(view, "db", False), EventBuffer(view)
+    watch, events = InstanceWatch(view, Lookup("db")), EventBuffer(view)
     assert await anext(watch)
     await events.refresh()
     lose(view, 2, 3)

@@ -1,0 +1,62 @@
+"""What calling and offering need from an agent or an embedded node. All methods block, and run in their own thread."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+
+from shoal.api.dns.names import ServiceName
+from shoal.client.async_client import AsyncClient
+from shoal.client.http import Client
+from shoal.discovery.endpoint import Weighted
+
+if TYPE_CHECKING:
+    from shoal.embedding.cluster import BaseCluster
+    from shoal.embedding.trio_node import Node
+
+Source: TypeAlias = "Client | AsyncClient | BaseCluster | Node"
+
+
+class Registration(NamedTuple):
+    """The arguments of `register`."""
+
+    name: str
+    port: int
+    fields: Mapping[str, Any]
+
+
+class Watch(NamedTuple):
+    """The instances of a name: at once, and again after each change."""
+
+    lists: Iterator[Weighted]
+    close: Callable[[], None]
+    """Ends the iteration. Any thread may call it."""
+
+
+class Directory(Protocol):
+    """Raises `ConnectionError` with a message for the user if the source is unavailable or rejects a call."""
+
+    def watch(self, name: ServiceName) -> AbstractContextManager[Watch]:
+        """Follow the instances that DNS lists for a name."""
+
+    def own_host(self) -> str:
+        """Return the address that the node advertises."""
+
+    def register(self, registration: Registration) -> None:
+        """Register a service so that it does not outlive this process for long."""
+
+    def renew(self, registration: Registration) -> None:
+        """Show that this process still runs, and register the service again if it has been forgotten."""
+
+    def deregister(self, service_id: str) -> None:
+        """Remove a service."""
+
+
+def open_directory(source: Source) -> Directory:
+    """Return the directory of a client, a `Cluster` or a Trio node. Raise `TypeError` for anything else."""
+    if isinstance(source, Client | AsyncClient):
+        from shoal.discovery.agent_directory import AgentDirectory
+
+        return AgentDirectory(source if isinstance(source, Client) else source.client)
+    from shoal.discovery.node_directory import NodeDirectory  # a client does not pay for importing the node
+
+    return NodeDirectory(source)

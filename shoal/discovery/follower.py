@@ -1,0 +1,65 @@
+"""Keeps one name's list current from a background thread, so that no request waits for a lookup."""
+
+import logging
+import threading
+from collections.abc import Callable
+
+from shoal.api.dns.names import ServiceName
+from shoal.discovery.balancer import Balancer
+from shoal.discovery.directory import Directory
+from shoal.discovery.endpoint import NoInstance
+
+RETRY_PAUSE_S = 0.5
+
+_log = logging.getLogger("shoal.discovery")
+
+
+class Follower:
+    """Feeds a balancer. While the source is unavailable, the last list stays in use."""
+
+    def __init__(self, directory: Directory, host: str, name: ServiceName) -> None:
+        self.balancer = Balancer()
+        self.listed = threading.Event()
+        """Set by the first list."""
+        self._directory = directory
+        self._host = host
+        self._name = name
+        self._error = ""
+        self._closed = threading.Event()
+        self._close_watch: Callable[[], None] = lambda: None
+        threading.Thread(target=self._run, name=f"shoal {host}", daemon=True).start()
+
+    def close(self) -> None:
+        """End the thread, without waiting for it."""
+        self._closed.set()
+        self._close_watch()
+
+    def explain_absence(self) -> NoInstance:
+        """Return the error for an empty balancer."""
+        if not self.listed.is_set():
+            reason = self._error or "the node has not synced with its cluster"
+            return NoInstance(f"the instances of {self._host} are unknown: {reason}")
+        name = self._name
+        tagged = f" with the tag {name.tag!r}" if name.tag else ""
+        where = "any datacenter" if name.fails_over else name.datacenter or "this datacenter"
+        return NoInstance(f"{self._host}: the service {name.service!r} has no healthy instance{tagged} in {where}")
+
+    def _run(self) -> None:
+        while not self._closed.is_set():
+            try:
+                self._follow()
+            except ConnectionError as error:
+                if str(error) != self._error and not self._closed.is_set():
+                    _log.warning("the instances of %s cannot be updated: %s", self._host, error)
+                self._error = str(error)
+            self._closed.wait(RETRY_PAUSE_S)
+
+    def _follow(self) -> None:
+        with self._directory.watch(self._name) as watch:
+            self._close_watch = watch.close
+            if self._closed.is_set():  # `close` came too early to end this watch
+                return
+            for instances in watch.lists:
+                self.balancer.update(instances)
+                self._error = ""
+                self.listed.set()

@@ -1,0 +1,158 @@
+"""Registers a server for as long as it accepts connections.
+
+Each process registers its own instance, even if several share a port. So a worker withdraws only itself, and the port
+stays listed until the last one has.
+"""
+
+import atexit
+import logging
+import os
+import sys
+import threading
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from ipaddress import ip_address
+from secrets import token_hex
+from typing import Any, Self
+
+from shoal.api.facade.definition import read_definition
+from shoal.discovery.directory import Registration, Source, open_directory
+from shoal.discovery.listener import Listener, find_listeners
+from shoal.node.arguments import as_definition, as_json, invalid
+from shoal.node.process.crash import has_output
+from shoal.protocol.address import is_loopback
+
+POLL_S = 0.05
+"""How soon a closed port is noticed."""
+SEARCH_PAUSE_MAX_S = 1.0
+"""Searching for the port reads the host's table of sockets, so it backs off."""
+LISTEN_WITHIN_S = 10.0
+RENEW_EVERY_S = 2.0
+"""A third of the TTL in `agent_directory`."""
+STOP_LONGEST_S = 3.0
+SUFFIX_SIZE = 3
+
+_log = logging.getLogger("shoal.discovery")
+
+
+class Offer:
+    """Registers a service once this process listens on its port, and deregisters it when the port is closed.
+
+    A thread does the work, and retries while the agent is unavailable. If the process is killed, its instance turns
+    critical or fails within seconds.
+
+    Args:
+        source: A `Cluster`, a Trio `Node`, a `Client` or an `AsyncClient`.
+        name: The service's name.
+        port: The TCP port on which this process listens.
+        **fields: As for `register`, with checks as mappings. The ID gets a suffix that is unique to the process.
+
+    Raises:
+        InvalidRequest: a field is invalid.
+    """
+
+    def __init__(self, source: Source, name: str, port: int, **fields: Any) -> None:
+        definition = as_json(as_definition(name, port, fields))
+        read_definition(definition)
+        if not port:
+            raise invalid("port", "the port that the server listens on", port)
+        self._directory = open_directory(source)
+        self._name = definition.pop("name")
+        self._port = definition.pop("port")
+        self._fields = definition
+        self._stopping = threading.Event()
+        self._thread: threading.Thread | None = None
+        self._pid = 0
+        self._problem = ""
+
+    def start(self) -> Self:
+        """Begin to wait for the port, and return at once. Call this after any fork. A second call does nothing."""
+        if self._pid != os.getpid():
+            self._pid = os.getpid()
+            self._stopping = threading.Event()
+            self._thread = threading.Thread(target=self._run, name=f"shoal offer {self._name}", daemon=True)
+            self._thread.start()
+            atexit.register(self.stop)
+        return self
+
+    def stop(self) -> None:
+        """Deregister the service, even if the port is still open. This also happens when the process exits."""
+        if self._thread is not None and self._pid == os.getpid():
+            self._stopping.set()
+            self._thread.join(STOP_LONGEST_S)
+            self._pid = 0
+            atexit.unregister(self.stop)
+
+    def __enter__(self) -> Self:
+        return self.start()
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    # --- in its thread --------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        stopping = self._stopping
+        listeners = self._wait_for_listeners(stopping)
+        if not listeners:
+            return
+        service_id = f"{self._fields.get('id') or self._name}-{self._port}-{token_hex(SUFFIX_SIZE)}"
+        registration: Registration | None = None
+
+        def publish() -> None:
+            nonlocal registration
+            if registration is not None:
+                self._directory.renew(registration)
+                return
+            address = self._fields.get("address") or self._choose_address(listeners)
+            wanted = Registration(self._name, self._port, {**self._fields, "id": service_id, "address": address})
+            self._directory.register(wanted)
+            registration = wanted
+
+        due_at = 0.0
+        while all(one.is_open for one in listeners) and not stopping.is_set():
+            if time.monotonic() >= due_at:
+                self._attempt("registered", publish)
+                due_at = time.monotonic() + RENEW_EVERY_S
+            stopping.wait(POLL_S)
+        self._attempt("deregistered", partial(self._directory.deregister, service_id))
+
+    def _wait_for_listeners(self, stopping: threading.Event) -> list[Listener]:
+        expected_by = time.monotonic() + LISTEN_WITHIN_S
+        pause_s = POLL_S
+        while not stopping.is_set():
+            if listeners := find_listeners(self._port):
+                return listeners
+            if time.monotonic() > expected_by:
+                self._report(f"is not registered: this process does not listen on port {self._port}")
+            stopping.wait(pause_s)
+            pause_s = min(2 * pause_s, SEARCH_PAUSE_MAX_S)
+        return []
+
+    def _choose_address(self, listeners: Sequence[Listener]) -> str:
+        """Return the address to register, or an empty string for the node's."""
+        hosts = sorted((one.host for one in listeners), key=lambda host: (is_loopback(host), ip_address(host).version))
+        if any(ip_address(host).is_unspecified for host in hosts):
+            return ""
+        is_unreachable = is_loopback(hosts[0]) and not is_loopback(self._directory.own_host())
+        if is_unreachable:  # callers on other hosts would connect to themselves
+            raise ConnectionError(f"it listens only on {hosts[0]}; bind it to 0.0.0.0, or pass address={hosts[0]!r}")
+        return hosts[0]
+
+    def _attempt(self, verb: str, action: Callable[[], None]) -> None:
+        try:
+            action()
+            self._problem = ""
+        except ConnectionError as error:
+            self._report(f"cannot be {verb}: {error}")
+
+    def _report(self, problem: str) -> None:
+        """Report a problem once. A server that gets no requests must say why, even without logging."""
+        if problem == self._problem:
+            return
+        self._problem = problem
+        if has_output(_log):
+            _log.warning("service %r %s", self._name, problem)
+        elif sys.stderr is not None:
+            sys.stderr.write(f"shoal: service {self._name!r} {problem}\n")

@@ -1,0 +1,100 @@
+"""Decides where one HTTP request goes, and whether it is sent again after an error.
+
+    the error                               is the instance avoided?    is the request sent again?
+    no connection                           yes                         yes, since nothing was sent
+    a broken connection, or a bad response  yes                         only if its method is safe
+    a read or write timeout                 yes                         no, since the caller's time is up
+
+httpx and httpx2 have the same interface but separate classes, so the library is an argument.
+"""
+
+from types import ModuleType
+from typing import Any
+
+from shoal.discovery.balancer import Balancer
+from shoal.discovery.endpoint import Endpoint
+
+SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+CONNECT_TIMEOUTS_MAX = 5
+"""A caller that is cut off from all instances gives up after this many."""
+REPEATS_MAX = 2
+"""A request that crashes servers must not crash them all."""
+BUFFERED_SIZE_MAX = 64 * 1024
+"""A smaller response to a safe request is read at once, so that it is repeated if the server dies halfway."""
+
+
+class Route:
+    """The attempts of one request."""
+
+    def __init__(self, library: ModuleType, request: Any, balancer: Balancer, connect_timeout_s: float) -> None:
+        self._library = library
+        self._request = request
+        self._balancer = balancer
+        self._connect_timeout_s = connect_timeout_s
+        self._can_repeat = request.method in SAFE_METHODS and isinstance(request.stream, library.ByteStream)
+        self._endpoint: Endpoint | None = None
+        self._unreachable: set[Endpoint] = set()
+        self._timeout_count = 0
+        self._repeat_count = 0
+        self._error: Exception | None = None
+
+    def next_request(self) -> Any:
+        """Return the request for the next attempt, or raise the last error if no endpoint is left."""
+        request = self._request
+        self._endpoint = endpoint = self._balancer.choose(self._unreachable)
+        if endpoint is None:
+            raise self._give_up()
+        timeouts = request.extensions.get("timeout", {})
+        has_alternative = len(self._balancer) > len(self._unreachable) + 1
+        if has_alternative:  # the last one gets all the time that the caller allows
+            allowed_s = timeouts.get("connect") or self._connect_timeout_s
+            timeouts = {**timeouts, "connect": min(allowed_s, self._connect_timeout_s)}
+        server_name = request.url.raw_host.decode("ascii").removesuffix(".")
+        extensions = {"sni_hostname": server_name, **request.extensions, "timeout": timeouts}
+        try:
+            url = request.url.copy_with(host=endpoint.host, port=request.url.port or endpoint.port or None)
+        except self._library.InvalidURL as error:  # the catalog accepts any text as an address
+            raise self._library.ConnectError(str(error)) from error
+        return self._library.Request(
+            request.method, url, headers=request.headers, stream=request.stream, extensions=extensions
+        )
+
+    def should_buffer(self, response: Any) -> bool:
+        """Return whether to read a response's body before returning it."""
+        size = response.headers.get("content-length", "") if self._can_repeat else ""
+        return size.isdecimal() and int(size) <= BUFFERED_SIZE_MAX
+
+    def record_failure(self, error: Exception) -> bool:
+        """Record the error of an attempt, and return whether to make another."""
+        library = self._library
+        endpoint = self._endpoint
+        is_remote = isinstance(error, library.NetworkError | library.RemoteProtocolError | library.TimeoutException)
+        if endpoint is None or not is_remote or isinstance(error, library.PoolTimeout):
+            return False
+        self._balancer.avoid(endpoint)
+        self._error = error
+        if isinstance(error, library.ConnectError | library.ConnectTimeout):
+            self._unreachable.add(endpoint)
+            self._timeout_count += isinstance(error, library.ConnectTimeout)
+            return self._timeout_count < CONNECT_TIMEOUTS_MAX
+        self._repeat_count += 1  # possibly to the same endpoint, where another worker may serve it
+        is_broken = not isinstance(error, library.TimeoutException)
+        return is_broken and self._can_repeat and self._repeat_count <= REPEATS_MAX
+
+    def _give_up(self) -> Exception:
+        host = self._request.url.host
+        if self._error is None:
+            error: Exception = self._library.ConnectError(f"{host} has just lost its last healthy instance")
+            return error
+        reason = _describe(self._error)
+        error = type(self._error)(f"no instance of {host} could be reached; the last error was: {reason}")
+        error.__cause__ = self._error
+        return error
+
+
+def _describe(error: BaseException) -> str:
+    """Return the first message in a chain of errors. Under Trio, only the innermost says why TLS has failed."""
+    cause = error.__cause__ or error.__context__
+    if str(error) or cause is None or not isinstance(cause, Exception):
+        return str(error) or type(error).__name__
+    return _describe(cause)

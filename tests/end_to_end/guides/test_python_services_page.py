@@ -1,0 +1,75 @@
+"""docs/python-services.md runs as printed from an installed wheel. Only its ports are replaced."""
+
+import os
+import re
+import shutil
+import socket
+from contextlib import ExitStack, suppress
+
+import httpx
+import pytest
+
+import shoal
+from shoal import blocking
+from shoal.simulations.processes.port_block import free_port
+from tests.support import ROOT
+from tests.support.environment import install
+from tests.support.polling import hold_for, wait_until
+from tests.support.programs import running
+
+pytestmark = pytest.mark.end_to_end
+
+GUIDE = (ROOT / "docs" / "python-services.md").read_text()
+BLOCKS = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
+NOT_COPIED = shutil.ignore_patterns(".*", "build", "*.egg-info", "tests", "__pycache__")
+START_S = 60
+
+
+def test_two_services_call_each_other_through_restarts(tmp_path):
+    shutil.copytree(ROOT, tmp_path / "source", symlinks=True, ignore=NOT_COPIED)
+    install(tmp_path / "source", tmp_path)
+    programs = tmp_path / "environment" / "bin"
+    (programs / "uvicorn").write_text(f"#!{programs}/python\nimport uvicorn\nuvicorn.main()\n")
+    (programs / "uvicorn").chmod(0o755)
+    work = tmp_path / "work"
+    work.mkdir()
+    for block in BLOCKS[:2]:
+        (work / block.split()[1]).write_text(block)
+    ports = {port: str(free_port()) for port in ("7946", "4646", "8000", "8001", "8002")}
+    commands = [re.sub(r"\d{4}", lambda port: ports[port[0]], line) for line in re.findall(r"\n    \$ (.*)", GUIDE)]
+    environ = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}"}
+
+    def is_served():
+        with suppress(httpx.ConnectError):
+            return http.get(f"http://127.0.0.1:{ports['8000']}/").text == '"42 in stock"'
+
+    def count_stock():
+        return len(shoal.Client.from_environ({"SHOAL_DATA_DIR": str(work / "agent")}).instances("stock")["instances"])
+
+    def start(command):
+        return stack.enter_context(running(["sh", "-c", f"exec env {command}"], cwd=work, env=environ))
+
+    with ExitStack() as stack, httpx.Client(trust_env=False, timeout=START_S) as http:
+        agent = start(commands[0])
+        wait_until("the agent listens", lambda: list(work.glob("agent/*url*")), START_S)
+        first, second, _ = map(start, commands[1:])
+        wait_until("the page is served", lambda: count_stock() == 2 and is_served(), START_S)
+        first.terminate()
+        hold_for(0.5, "the page is served", is_served)
+        start(commands[1])
+        wait_until("it has returned", lambda: is_served() and count_stock() == 2, START_S)
+        second.kill()
+        agent.terminate()
+        hold_for(1, "the page is served", is_served)
+
+
+def test_picker_example_skips_an_instance_that_is_down(tmp_path, monkeypatch):
+    config = shoal.Config.local(name="a", bind="127.0.0.1:0", http="127.0.0.1:0", data_dir=tmp_path)
+    with blocking.Cluster(config, serve_http=True) as agent, socket.create_server(("127.0.0.1", 0)) as server:
+        agent.register("db", server.getsockname()[1], id="up")
+        agent.register("db", free_port(), id="down", weights={"passing": 1_000, "warning": 1})
+        monkeypatch.setenv("SHOAL_HTTP_ADDR", agent.http_url)
+        example = {}
+        exec(BLOCKS[-1], example)
+        with example["picker"], example["connect"]() as connection:
+            assert connection.getpeername() == server.getsockname()

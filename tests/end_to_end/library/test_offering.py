@@ -1,0 +1,226 @@
+"""Real servers are listed while they accept connections, through an agent and through embedded nodes."""
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+
+import httpx
+import pytest
+
+import shoal
+from shoal import blocking
+from shoal.discovery import Offer
+from shoal.httpx import Transport
+from shoal.simulations.processes.port_block import free_address, free_port
+from tests.support import ROOT
+from tests.support.polling import hold_for, wait_until
+from tests.support.programs import running
+
+pytestmark = pytest.mark.end_to_end
+
+GUIDE = (ROOT / "docs" / "python-services.md").read_text()
+URL = "http://web.service.consul/"
+EXIT_S = 20
+PRELUDE = """
+import asyncio, os, shoal, shoal.aio
+from shoal.discovery import OfferedApp
+source = shoal.Client.from_environ()
+if seed := os.environ.get("SEED"):
+    config = shoal.Config.local(name="app", bind="127.0.0.1:0", key_file="seed/cluster.key", join=[seed])
+    source = shoal.aio.Cluster(config, is_temporary=True)
+"""
+APPS = {
+    "fastapi": """
+from contextlib import asynccontextmanager
+from fastapi import FastAPI
+async def wait_for(name):
+    open(f"{name}.waiting", "w").close()
+    while os.path.exists(name):
+        await asyncio.sleep(0.01)
+@asynccontextmanager
+async def lifespan(_):
+    await wait_for("startup")
+    assert not os.path.exists("broken")
+    yield {"pid": os.getpid()}
+api = FastAPI(lifespan=lifespan)
+@api.get("/")
+async def get():
+    await wait_for("request")
+    return os.getpid()
+""",
+    "quart": """
+from quart import Quart
+api = Quart("app")
+api.get("/")(lambda: "1")
+""",
+    "django": """
+from django.conf import settings
+from django.core.asgi import get_asgi_application
+from django.http import HttpResponse
+from django.urls import path
+settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["web.service.consul"])
+urlpatterns = [path("", lambda _: HttpResponse("1"))]
+api = get_asgi_application()
+""",
+}
+
+
+class Scene:
+    """A node that is the servers' agent or seed, and a client that calls them."""
+
+    def __init__(self, stack, directory):
+        self.directory = directory
+        self.port = free_port()
+        self.config = shoal.Config.local(name="a", bind="127.0.0.1:0", http=free_address(), data_dir=directory / "seed")
+        self.node = stack.enter_context(closing(blocking.Cluster(self.config, serve_http=True).start()))
+        self.http = stack.enter_context(httpx.Client(transport=Transport(self.node), timeout=EXIT_S))
+        self._stack = stack
+        (directory / "tmp").mkdir()
+
+    def start(self, *command, is_embedded=False):
+        environ = {"SHOAL_HTTP_ADDR": self.node.http_url, "TMPDIR": str(self.directory / "tmp")}
+        environ |= {"SEED": self.node.local.address} if is_embedded else {}
+        command = [sys.executable, "-m", *command]
+        options = {"cwd": self.directory, "env": os.environ | environ, "start_new_session": True}
+        return self._stack.enter_context(running(command, log=self.directory / "log", **options))
+
+    def serve(self, framework="fastapi", *options, server="uvicorn", is_embedded=False):
+        program = f"{PRELUDE}{APPS[framework]}app = OfferedApp(api, source, 'web', {self.port}, tags='v1')"
+        (self.directory / "app.py").write_text(program)
+        bind = ("--port", str(self.port)) if server == "uvicorn" else ("--bind", f"127.0.0.1:{self.port}")
+        return self.start(server, "app:app", *bind, *options, is_embedded=is_embedded)
+
+    def count(self, *, passing=True):
+        return len(self.node.instances("web", passing=passing))
+
+    def wait_for(self, count):
+        wait_until(f"{count} instances are passing", lambda: self.count() == count, 2 * EXIT_S)
+
+
+@pytest.fixture
+def scene(tmp_path):
+    with ExitStack() as stack:
+        yield Scene(stack, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("framework", "server", "is_embedded"),
+    [("quart", "hypercorn", False), ("quart", "uvicorn", True), ("django", "uvicorn", False), ("django", "uvicorn", True),],
+)
+def test_server_is_listed_until_it_stops(scene, framework, server, is_embedded):
+    process = scene.serve(framework, server=server, is_embedded=is_embedded)
+    scene.wait_for(1)
+    assert scene.http.get("http://v1.web.service.consul/").text == "1"
+    process.terminate()
+    process.wait(EXIT_S)
+    wait_until("it is gone", lambda: scene.count(passing=False) == 0)
+    wait_until("its node has left", lambda: len(scene.node.members("left")) == is_embedded)
+    assert not list((scene.directory / "tmp").glob("shoal-*"))
+
+
+@pytest.mark.parametrize("is_embedded", [False, True])
+def test_listing_begins_after_the_startup_and_ends_before_a_slow_request(scene, is_embedded):
+    startup, request = scene.directory / "startup", scene.directory / "request"
+    startup.touch()
+    request.touch()
+    process = scene.serve(is_embedded=is_embedded)
+    wait_until("the app is starting", startup.with_suffix(".waiting").exists)
+    hold_for(0.3, "it is not listed", lambda: scene.count(passing=False) == 0)
+    startup.unlink()
+    scene.wait_for(1)
+    with ThreadPoolExecutor() as pool:
+        slow = pool.submit(scene.http.get, URL)
+        wait_until("the request has arrived", request.with_suffix(".waiting").exists)
+        process.terminate()
+        scene.wait_for(0)
+        assert not slow.done()
+        request.unlink()
+        assert slow.result().json() == process.pid
+
+
+def test_app_that_cannot_start_is_never_listed(scene):
+    (scene.directory / "broken").touch()
+    changes = scene.node.watch(timeout=0, kinds="service")
+    assert scene.serve().wait(EXIT_S) != 0
+    assert next(changes) is None
+
+
+@pytest.mark.parametrize("is_embedded", [False, True])
+def test_port_stays_listed_when_one_of_its_workers_exits(scene, is_embedded):
+    process = scene.serve("fastapi", "--workers", "2", is_embedded=is_embedded)
+    scene.wait_for(2)
+    first = {one.service.id for one in scene.node.instances("web")}
+    os.kill(scene.http.get(URL).json(), signal.SIGTERM)
+
+    def is_replaced():
+        scene.http.get(URL).raise_for_status()
+        current = {one.service.id for one in scene.node.instances("web")}
+        return len(current) == 2 and current != first
+
+    wait_until("the worker is replaced", is_replaced, 2 * EXIT_S)
+    process.terminate()
+    process.wait(EXIT_S)
+    scene.wait_for(0)
+
+
+def test_killed_server_turns_critical_on_its_agent(scene):
+    process = scene.serve()
+    scene.wait_for(1)
+    process.kill()
+    scene.wait_for(0)
+    assert scene.count(passing=False) == 1
+
+
+def test_gunicorn_recipe_survives_a_reload_and_withdraws_at_the_end(scene):
+    (recipe,) = re.findall(r"```python\n(# gunicorn_config.py\n.*?)```", GUIDE, re.DOTALL)
+    recipe = recipe.replace("8000", str(scene.port)).replace("0.0.0.0", "127.0.0.1")
+    (scene.directory / "gunicorn_config.py").write_text(recipe)
+    app = "import flask, os\napp = flask.Flask('app')\napp.get('/')(lambda: str(os.getpid()))"
+    (scene.directory / "app.py").write_text(app)
+    process = scene.start("gunicorn", "--config", "gunicorn_config.py", "--max-requests", "20", "app:app")
+    scene.wait_for(1)
+    changes = scene.node.watch(timeout=0, kinds="service")
+    pids = {scene.http.get(URL).json() for _ in range(30)}
+    assert len(pids) == 2
+    process.send_signal(signal.SIGHUP)
+    wait_until("a new worker responds", lambda: scene.http.get(URL).json() not in pids)
+    assert next(changes) is None
+    process.terminate()
+    assert process.wait(EXIT_S) == 0
+    assert scene.count(passing=False) == 0
+
+
+def test_offer_waits_for_the_port_and_for_an_agent_that_has_lost_its_data(scene):
+    with Offer(shoal.Client(scene.node.http_url), "web", scene.port):
+        hold_for(0.2, "it is not listed", lambda: scene.count() == 0)
+        with socket.create_server(("127.0.0.1", scene.port)):
+            scene.wait_for(1)
+            scene.node.close()
+            with blocking.Cluster(scene.config.replace(data_dir=scene.directory / "new"), serve_http=True) as agent:
+                agent.wait(service="web", timeout=EXIT_S)
+
+
+def test_loopback_server_is_not_offered_to_other_hosts(scene):
+    program = """
+import socket, time, shoal, shoal.blocking, shoal.discovery
+config = shoal.Config.local(name="b", bind="127.0.0.1:0", advertise="192.0.2.1:7946", data_dir="b")
+with shoal.blocking.Cluster(config) as node, socket.create_server(("127.0.0.1", 0)) as server:
+    with shoal.discovery.Offer(node, "web", server.getsockname()[1]):
+        input()
+        print(node.instances("web"))
+"""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with running([sys.executable, "-c", program], cwd=scene.directory, text=True, **pipes) as process:
+        assert "listens only on 127.0.0.1; bind it to 0.0.0.0" in process.stderr.readline()
+        assert process.communicate("\n", EXIT_S)[0] == "[]\n"
+
+
+@pytest.mark.parametrize("arguments", [{"port": 0}, {"port": 80, "tag": "v1"}, {"port": "80"}])
+def test_invalid_offer_is_rejected_at_once(scene, arguments):
+    with pytest.raises(shoal.InvalidRequest):
+        Offer(scene.node, "web", **arguments)
