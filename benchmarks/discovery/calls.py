@@ -123,7 +123,7 @@ def measure_calls(directory: Path, host_count: int, loss_percent: int, scale: Sc
 def _run_stage(
     name: str, act: Callable[[], None], callers: Callers, scale: Scale, failed_max: int | None = 0
 ) -> Iterator[Figure]:
-    Progress("discovery").report(f"calling through a {name}")
+    Progress("discovery").report(f"calling during: {name}")
     before = callers.counts()
 
     def wait_for_gets(count: int) -> None:

@@ -166,9 +166,7 @@ def command(
     machine = this_machine()
     parts = _choose_parts(only, has_filter=bool(products or rows), has_size=bool(agents), has_loss=bool(loss))
     calling_host_count = agents or CALLING_HOST_COUNT
-    if is_alone and products:
-        raise click.UsageError("--alone cannot be combined with --product")
-    products = ("shoal",) if is_alone else products or tuple(PRODUCTS)
+    products = _choose_products(products, is_alone=is_alone)
     scale = TINY_SCALE if is_tiny else SCALE
     scale = replace(scale, agent_count=agents or scale.agent_count)
     agents = agents or (TINY_SIZES if is_tiny else SIZES).agent_count
@@ -218,6 +216,12 @@ def _choose_parts(only: Sequence[str], *, has_filter: bool, has_size: bool, has_
     if has_filter or is_loss_unused or is_size_unused:
         return {*only, "propagation"}
     return set(only or PARTS)
+
+
+def _choose_products(products: tuple[str, ...], *, is_alone: bool) -> tuple[str, ...]:
+    if is_alone and products:
+        raise click.UsageError("--alone cannot be combined with --product")
+    return ("shoal",) if is_alone else products or tuple(PRODUCTS)
 
 
 def _check_networks(parts: set[str]) -> None:

@@ -113,7 +113,7 @@ class Offer:
         due_at = 0.0
         while all(one.is_open for one in listeners) and not stopping.is_set():
             if time.monotonic() >= due_at:
-                self._attempt("registered", publish)
+                self._attempt("registered" if registration is None else "renewed", publish)
                 due_at = time.monotonic() + RENEW_EVERY_S
             stopping.wait(POLL_S)
         self._attempt("deregistered", partial(self._directory.deregister, service_id))

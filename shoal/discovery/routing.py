@@ -8,6 +8,7 @@
 httpx and httpx2 have the same interface but separate classes, so the library is an argument.
 """
 
+from functools import lru_cache
 from types import ModuleType
 from typing import Any
 
@@ -19,6 +20,7 @@ CONNECT_TIMEOUTS_MAX = 5
 """A caller that is cut off from all instances gives up after this many."""
 REPEATS_MAX = 2
 """A request that crashes servers must not crash them all."""
+ORIGINS_MAX = 1_024
 BUFFERED_SIZE_MAX = 64 * 1024
 """A smaller response to a safe request is read at once, so that it is repeated if the server dies halfway."""
 
@@ -49,14 +51,12 @@ class Route:
         if has_alternative:  # the last one gets all the time that the caller allows
             allowed_s = timeouts.get("connect") or self._connect_timeout_s
             timeouts = {**timeouts, "connect": min(allowed_s, self._connect_timeout_s)}
-        server_name = request.url.raw_host.decode("ascii").removesuffix(".")
-        extensions = {"sni_hostname": server_name, **request.extensions, "timeout": timeouts}
-        try:
-            url = request.url.copy_with(host=endpoint.host, port=request.url.port or endpoint.port or None)
-        except self._library.InvalidURL as error:  # the catalog accepts any text as an address
-            raise self._library.ConnectError(str(error)) from error
+        url = request.url
+        server_name = url.raw_host.decode("ascii").removesuffix(".")
+        extensions = {"sni_hostname": server_name, "target": url.raw_path, **request.extensions, "timeout": timeouts}
+        origin = _origin(self._library, url.scheme, endpoint.host, url.port or endpoint.port or None)
         return self._library.Request(
-            request.method, url, headers=request.headers, stream=request.stream, extensions=extensions
+            request.method, origin, headers=request.headers, stream=request.stream, extensions=extensions
         )
 
     def should_buffer(self, response: Any) -> bool:
@@ -90,6 +90,15 @@ class Route:
         error = type(self._error)(f"no instance of {host} could be reached; the last error was: {reason}")
         error.__cause__ = self._error
         return error
+
+
+@lru_cache(ORIGINS_MAX)
+def _origin(library: ModuleType, scheme: str, host: str, port: int | None) -> Any:
+    """Return a URL without a path. Parsing a whole one again would cost a tenth of a small request."""
+    try:
+        return library.URL(scheme=scheme, host=host, port=port)
+    except library.InvalidURL as error:  # the catalog accepts any text as an address
+        raise library.ConnectError(str(error)) from error
 
 
 def _describe(error: BaseException) -> str:

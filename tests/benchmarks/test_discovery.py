@@ -3,6 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.network import why_no_switch
+from shoal.benchmarks.discovery import calls
 from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS, TINY_CATALOG
 from shoal.benchmarks.discovery.reads import INTERFACES, measure_reads
 from shoal.benchmarks.release import trees_with_release
@@ -38,6 +39,16 @@ def test_reads_cover_every_interface_of_both_trees(tmp_path):
     samples = measure_reads(tmp_path / "reads", trees, TINY_CATALOG, 1)
     expected = {f"{interface} {kind}" for interface in INTERFACES for kind in ("first", "again")}
     assert {name: set(own) for name, own in samples.items()} == dict.fromkeys(trees, expected)
+
+
+def test_calls_cover_every_stage(tmp_path):
+    if reason := why_no_switch():
+        pytest.skip(reason)
+    figures = {one.name: one.median for one in calls.measure_calls(tmp_path / "calls", 3, 0, calls.TINY_SCALE)}
+    for stage in ("rolling restart", "kill -9", "agent restarts"):
+        assert figures[f"{stage}: GETs"] >= calls.TINY_SCALE.get_count
+        assert figures[f"{stage}: GETs that failed"] == 0
+    assert figures["POSTs that arrived twice"] == figures["power cut: failures without a connection"] == 0
 
 
 def test_propagation_measures_every_row_of_both_products():

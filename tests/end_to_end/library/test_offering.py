@@ -110,7 +110,12 @@ def scene(tmp_path):
 
 @pytest.mark.parametrize(
     ("framework", "server", "is_embedded"),
-    [("quart", "hypercorn", False), ("quart", "uvicorn", True), ("django", "uvicorn", False), ("django", "uvicorn", True),],
+    [
+        ("quart", "hypercorn", False),
+        ("quart", "uvicorn", True),
+        ("django", "uvicorn", False),
+        ("django", "uvicorn", True),
+    ],
 )
 def test_server_is_listed_until_it_stops(scene, framework, server, is_embedded):
     process = scene.serve(framework, server=server, is_embedded=is_embedded)

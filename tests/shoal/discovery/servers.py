@@ -13,6 +13,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.requests.append((self.command, self.headers["Host"], body))
+        self.server.paths.append(self.path)
         fault = self.server.fault
         self.close_connection = bool(fault)
         if fault == "hangs":
@@ -40,6 +41,7 @@ class Server(ThreadingHTTPServer):
         self.port = self.server_address[1]
         self.fault = fault
         self.requests = []
+        self.paths = []
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(*certificate)

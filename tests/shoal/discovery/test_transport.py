@@ -67,6 +67,13 @@ def test_requests_are_spread_and_keep_the_name_as_their_host(caller, serve):
     assert set(first.requests) == {("GET", "web.service.consul", b"")}
 
 
+def test_path_and_query_arrive_as_they_would_without_the_transport(caller, serve):
+    server = serve()
+    path = "a%2Fb/é c?x=1&y=%26#fragment"
+    caller.send(URL + path, f"http://127.0.0.1:{server.port}/{path}")
+    assert server.paths == ["/a%2Fb/%C3%A9%20c?x=1&y=%26"] * 2
+
+
 def test_other_urls_pass_through_and_a_port_in_the_url_wins(caller, serve):
     serve()
     other = serve("other")
