@@ -60,7 +60,8 @@ FAILOVER: Final = Parameter(
 )
 RESOLVE_IN: Final = Parameter(
     "resolve_in",
-    "Return the instances that DNS lists for this datacenter, with their weights. An empty value means the agent's.",
+    "In place of `passing`, return the instances that DNS lists for this datacenter, with their weights."
+    " An empty value means the agent's.",
 )
 NO_SERVICES: Final = JsonList(())
 
@@ -107,9 +108,10 @@ class ServiceListRoutes(Handlers):
         query = request.query()
         tags = frozenset(query.every("tag"))
         fails_over = query.switch("failover")
-        health = HealthFilter.for_listing(only_passing=query.switch("passing"))
-        lookup = Lookup(name, tags, health, fails_over=fails_over)
-        for datacenter in query.every("resolve_in")[:1]:
+        if (datacenter := query.first("resolve_in")) is None:
+            health = HealthFilter.for_listing(only_passing=query.switch("passing"))
+            lookup = Lookup(name, tags, health, fails_over=fails_over)
+        else:
             lookup = as_in_dns(self._facade, name, tags, datacenter, fails_over=fails_over)
         index = self._index_when_due(request, lookup.watches)
         return self._build(request, lookup.watches, index, list_instances(request, self._facade, lookup))

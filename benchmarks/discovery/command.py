@@ -54,7 +54,7 @@ SCRAPED_SERVICE_COUNTS = (20, 2_000)
 """The series follow the number of services, so the same instances are scraped as few services and as many."""
 READ_CATALOGS = {3: Catalog(3, 300, service_count=300), 201: Catalog(3, 1_340, service_count=20)}
 """By the number of instances of each service."""
-READ_ROUNDS = 9
+READ_ROUNDS = 31
 CALLING_HOST_COUNT = 4
 
 # Each row is the key of a figure, its label and its unit.
