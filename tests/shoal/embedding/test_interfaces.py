@@ -13,7 +13,7 @@ import trio
 
 import shoal
 from shoal import CheckDefinition, CheckStatus, Service, Status, aio, blocking
-from shoal.embedding.instance import InstanceWatch, list_instances
+from shoal.embedding.instance import InstanceWatch, list_instances, read_lookup
 from shoal.protocol.catalog.check import Check
 from tests.api.memory_node import MemoryNode
 from tests.support import http, programs
@@ -94,7 +94,7 @@ async def test_trio_node_watches_and_messages_another_member(config, tmp_path):
 
 async def test_watch_follows_health_and_membership(autojump_clock):
     node = MemoryNode(3)
-    watch = InstanceWatch(node, "web", passing=True)
+    watch = InstanceWatch(node, read_lookup("web", True, (), False))
 
     async def next_names():
         with trio.move_on_after(1):
