@@ -23,7 +23,7 @@ CONFIRMATION_INTERVALS: Final = 60
 
 
 class Standing(Enum):
-    """Where a node stands. The values are the descriptions in ARCHITECTURE.md."""
+    """Where a node stands. The values are the descriptions in docs/design/membership.md."""
 
     NEW = "It has met no member in this run, and had not left."
     CONTACTED = "It has met a member without joining. A join that begins now still makes it a newcomer."

@@ -2,7 +2,7 @@
 
 Reading order: `endpoint` and `names` (what a name stands for), `directory` with `agent_directory` and `node_directory`
 (one interface to both sources), `follower`, `balancer` and `picker` (choosing an instance), `routing` and `transport`
-(what `shoal.httpx` and `shoal.httpx2` share), then `listener`, `offer` and `asgi` (registering a server).
+(what `shoal.httpx` and `shoal.httpx2` share), then `listener`, `drain`, `offer` and `asgi` (registering a server).
 """
 
 from shoal.discovery.asgi import OfferedApp

@@ -2,14 +2,18 @@
 
 import logging
 import threading
+import time
 from collections.abc import Callable
+from math import inf
 
 from shoal.api.dns.names import ServiceName
 from shoal.discovery.balancer import Balancer
 from shoal.discovery.directory import Directory
-from shoal.discovery.endpoint import NoInstance
+from shoal.discovery.endpoint import NoInstance, Weighted
 
 RETRY_PAUSE_S = 0.5
+SETTLE_S = 3.0
+"""How long after losing its last instance a name is expected back. That covers an `Offer`'s next renewal."""
 
 _log = logging.getLogger("shoal.discovery")
 
@@ -19,12 +23,13 @@ class Follower:
 
     def __init__(self, directory: Directory, host: str, name: ServiceName) -> None:
         self.balancer = Balancer()
-        self.listed = threading.Event()
-        """Set by the first list."""
+        self.error = ""
+        """Why the list cannot be updated, if the source has said so."""
+        self._is_listed = False
+        self._expected_until = inf
         self._directory = directory
         self._host = host
         self._name = name
-        self._error = ""
         self._closed = threading.Event()
         self._close_watch: Callable[[], None] = lambda: None
         threading.Thread(target=self._run, name=f"shoal {host}", daemon=True).start()
@@ -34,10 +39,15 @@ class Follower:
         self._closed.set()
         self._close_watch()
 
+    @property
+    def is_settling(self) -> bool:
+        """Whether it has no instance, but a caller should wait: for the first list, or for a restart to finish."""
+        return not self.balancer and time.monotonic() < self._expected_until
+
     def explain_absence(self) -> NoInstance:
         """Return the error for an empty balancer."""
-        if not self.listed.is_set():
-            reason = self._error or "the node has not synced with its cluster"
+        if not self._is_listed or self.error:
+            reason = self.error or "the node has not synced with its cluster"
             return NoInstance(f"the instances of {self._host} are unknown: {reason}")
         name = self._name
         tagged = f" with the tag {name.tag!r}" if name.tag else ""
@@ -49,9 +59,11 @@ class Follower:
             try:
                 self._follow()
             except ConnectionError as error:
-                if str(error) != self._error and not self._closed.is_set():
+                if str(error) != self.error and not self._closed.is_set():
                     _log.warning("the instances of %s cannot be updated: %s", self._host, error)
-                self._error = str(error)
+                self.error = str(error)
+                if self._expected_until == inf:
+                    self._expected_until = time.monotonic() + SETTLE_S
             self._closed.wait(RETRY_PAUSE_S)
 
     def _follow(self) -> None:
@@ -60,6 +72,13 @@ class Follower:
             if self._closed.is_set():  # `close` came too early to end this watch
                 return
             for instances in watch.lists:
-                self.balancer.update(instances)
-                self._error = ""
-                self.listed.set()
+                self._update(instances)
+
+    def _update(self, instances: Weighted) -> None:
+        self.error = ""
+        if self.balancer:  # before the update, so that no caller finds it empty and settled
+            self._expected_until = time.monotonic() + SETTLE_S
+        self.balancer.update(instances)
+        if not self._is_listed:
+            self._is_listed = True
+            self._expected_until = -inf

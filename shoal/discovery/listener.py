@@ -5,6 +5,8 @@ may hold the same socket.
 """
 
 import os
+import socket
+from contextlib import suppress
 from dataclasses import dataclass
 
 import psutil
@@ -17,6 +19,8 @@ class Listener:
     host: str
     descriptor: int
     inode: int
+    versions: frozenset[int]
+    """The IP versions that it accepts."""
 
     @property
     def is_open(self) -> bool:
@@ -30,8 +34,17 @@ def find_listeners(port: int) -> list[Listener]:
     for one in psutil.Process().net_connections("tcp"):
         is_listener = one.status == psutil.CONN_LISTEN and one.laddr.port == port
         if is_listener and (inode := _inode_of(one.fd)) is not None:
-            listeners.append(Listener(one.laddr.ip, one.fd, inode))
+            listeners.append(Listener(one.laddr.ip, one.fd, inode, _read_versions(one.fd, one.family)))
     return listeners
+
+
+def _read_versions(descriptor: int, family: int) -> frozenset[int]:
+    if family == socket.AF_INET:
+        return frozenset({4})
+    with suppress(OSError), socket.fromfd(descriptor, family, socket.SOCK_STREAM) as copy:
+        if not copy.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY):
+            return frozenset({4, 6})
+    return frozenset({6})
 
 
 def _inode_of(descriptor: int) -> int | None:

@@ -17,11 +17,13 @@ from secrets import token_hex
 from typing import Any, Self
 
 from shoal.api.facade.definition import read_definition
+from shoal.client.async_client import run_in_thread
 from shoal.discovery.directory import Registration, Source, open_directory
+from shoal.discovery.drain import drain_on_terminate
 from shoal.discovery.listener import Listener, find_listeners
 from shoal.node.arguments import as_definition, as_json, invalid
 from shoal.node.process.crash import has_output
-from shoal.protocol.address import is_loopback
+from shoal.protocol.error import InvalidRequest
 
 POLL_S = 0.05
 """How soon a closed port is noticed."""
@@ -40,7 +42,8 @@ class Offer:
     """Registers a service once this process listens on its port, and deregisters it when the port is closed.
 
     A thread does the work, and retries while the agent is unavailable. If the process is killed, its instance turns
-    critical or fails within seconds.
+    critical or fails within seconds. Under uvicorn and gunicorn, SIGTERM deregisters it first, and stops the server a
+    second later. In an event loop, use `async with`, because `stop` blocks.
 
     Args:
         source: A `Cluster`, a Trio `Node`, a `Client` or an `AsyncClient`.
@@ -54,7 +57,9 @@ class Offer:
 
     def __init__(self, source: Source, name: str, port: int, **fields: Any) -> None:
         definition = as_json(as_definition(name, port, fields))
-        read_definition(definition)
+        _, checks, _ = read_definition(definition)
+        if any(check.ttl_s for check in checks):  # an agent would count the renewals as their heartbeats
+            raise InvalidRequest("an Offer cannot have TTL checks: use register() and heartbeat() for those")
         if not port:
             raise invalid("port", "the port that the server listens on", port)
         self._directory = open_directory(source)
@@ -74,6 +79,7 @@ class Offer:
             self._thread = threading.Thread(target=self._run, name=f"shoal offer {self._name}", daemon=True)
             self._thread.start()
             atexit.register(self.stop)
+            drain_on_terminate(self.stop)
         return self
 
     def stop(self) -> None:
@@ -89,6 +95,13 @@ class Offer:
 
     def __exit__(self, *_: object) -> None:
         self.stop()
+
+    async def __aenter__(self) -> Self:
+        return self.start()
+
+    async def __aexit__(self, *_: object) -> None:
+        self._stopping.set()  # even if the wait is canceled
+        await run_in_thread(self.stop)
 
     # --- in its thread --------------------------------------------------------------------------
 
@@ -132,13 +145,17 @@ class Offer:
 
     def _choose_address(self, listeners: Sequence[Listener]) -> str:
         """Return the address to register, or an empty string for the node's."""
-        hosts = sorted((one.host for one in listeners), key=lambda host: (is_loopback(host), ip_address(host).version))
-        if any(ip_address(host).is_unspecified for host in hosts):
+        node_ip = ip_address(self._directory.own_host())
+        wildcards = [one for one in listeners if ip_address(one.host).is_unspecified]
+        if any(node_ip.version in one.versions for one in wildcards):
             return ""
-        is_unreachable = is_loopback(hosts[0]) and not is_loopback(self._directory.own_host())
-        if is_unreachable:  # callers on other hosts would connect to themselves
-            raise ConnectionError(f"it listens only on {hosts[0]}; bind it to 0.0.0.0, or pass address={hosts[0]!r}")
-        return hosts[0]
+        advice = f"bind it to {'0.0.0.0' if node_ip.version == 4 else '::'}, or pass `address`"
+        if wildcards:
+            raise ConnectionError(f"it does not listen on the node's address, {node_ip}; {advice}")
+        host = min((ip_address(one.host) for one in listeners), key=lambda ip: (ip.is_loopback, ip.version))
+        if host.is_loopback and not node_ip.is_loopback:  # callers on other hosts would connect to themselves
+            raise ConnectionError(f"it listens only on {host}; {advice}")
+        return str(host)
 
     def _attempt(self, verb: str, action: Callable[[], None]) -> None:
         try:

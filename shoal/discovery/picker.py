@@ -9,7 +9,6 @@ from typing import Self
 
 import sniffio
 
-from shoal.discovery.balancer import Balancer
 from shoal.discovery.directory import Source, open_directory
 from shoal.discovery.endpoint import Endpoint
 from shoal.discovery.follower import Follower
@@ -19,7 +18,7 @@ from shoal.node.arguments import as_texts
 
 FIRST_LIST_S = 5.0
 POLL_S = 0.005
-"""How often a task looks for the first list. Waiting in a thread could exhaust its loop's pool during an outage."""
+"""How often a caller looks for an expected list. Tasks that waited in threads could exhaust their loop's pool."""
 
 
 class Picker:
@@ -43,15 +42,17 @@ class Picker:
     def pick(self, name: str, timeout: float = FIRST_LIST_S) -> Iterator[Endpoint]:
         """Return a name's endpoints in the order in which to try them: at random by weight, and the avoided ones last.
 
+        It waits up to `timeout` seconds for the first list, and briefly if the last instance has only just gone.
+
         Raises:
-            NoInstance: it has no healthy instance, or its first list has not arrived within `timeout` seconds.
+            NoInstance: it has no healthy instance, or its instances are unknown.
             ValueError: it is not a `service` or `query` name.
         """
-        return self._balancer(name, timeout).candidates()
+        return self._find(name, timeout).balancer.candidates()
 
     async def apick(self, name: str, timeout: float = FIRST_LIST_S) -> Iterator[Endpoint]:  # noqa: ASYNC109
         """Like `pick`, for asyncio and Trio."""
-        return (await self._balancer_async(name, timeout)).candidates()
+        return (await self._find_async(name, timeout)).balancer.candidates()
 
     def avoid(self, endpoint: Endpoint) -> None:
         """Report a failed connection, so that the endpoint is picked last for ten seconds."""
@@ -72,16 +73,17 @@ class Picker:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _balancer(self, name: str, timeout_s: float) -> Balancer:
-        follower = self._followers.get(name, self._follow)
-        if not follower.listed.is_set():
-            follower.listed.wait(timeout_s)
-        return _require_instances(follower)
-
-    async def _balancer_async(self, name: str, timeout_s: float) -> Balancer:
+    def _find(self, name: str, timeout_s: float) -> Follower:
         follower = self._followers.get(name, self._follow)
         deadline = time.monotonic() + timeout_s
-        while not follower.listed.is_set() and time.monotonic() < deadline:
+        while follower.is_settling and time.monotonic() < deadline:
+            time.sleep(POLL_S)
+        return _require_instances(follower)
+
+    async def _find_async(self, name: str, timeout_s: float) -> Follower:
+        follower = self._followers.get(name, self._follow)
+        deadline = time.monotonic() + timeout_s
+        while follower.is_settling and time.monotonic() < deadline:
             await _sleep(POLL_S)
         return _require_instances(follower)
 
@@ -92,10 +94,10 @@ class Picker:
         return Follower(self._directory, host, name)
 
 
-def _require_instances(follower: Follower) -> Balancer:
+def _require_instances(follower: Follower) -> Follower:
     if not follower.balancer:
         raise follower.explain_absence()
-    return follower.balancer
+    return follower
 
 
 async def _sleep(seconds: float) -> None:

@@ -12,8 +12,8 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any
 
-from shoal.discovery.balancer import Balancer
 from shoal.discovery.endpoint import Endpoint
+from shoal.discovery.follower import Follower
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 CONNECT_TIMEOUTS_MAX = 5
@@ -28,14 +28,18 @@ BUFFERED_SIZE_MAX = 64 * 1024
 class Route:
     """The attempts of one request."""
 
-    def __init__(self, library: ModuleType, request: Any, balancer: Balancer, connect_timeout_s: float) -> None:
+    def __init__(self, library: ModuleType, request: Any, follower: Follower, connect_timeout_s: float) -> None:
         self._library = library
         self._request = request
-        self._balancer = balancer
+        self._follower = follower
+        self._balancer = follower.balancer
         self._connect_timeout_s = connect_timeout_s
         self._can_repeat = request.method in SAFE_METHODS and isinstance(request.stream, library.ByteStream)
         self._endpoint: Endpoint | None = None
         self._unreachable: set[Endpoint] = set()
+        self._slow: set[Endpoint] = set()
+        """Those that have missed the short timeout. That also happens when the caller itself is busy."""
+        self._is_patient = False
         self._timeout_count = 0
         self._repeat_count = 0
         self._error: Exception | None = None
@@ -43,12 +47,14 @@ class Route:
     def next_request(self) -> Any:
         """Return the request for the next attempt, or raise the last error if no endpoint is left."""
         request = self._request
-        self._endpoint = endpoint = self._balancer.choose(self._unreachable)
+        endpoint = self._balancer.choose(self._unreachable | self._slow) or self._balancer.choose(self._unreachable)
+        self._endpoint = endpoint
         if endpoint is None:
             raise self._give_up()
+        is_last_chance = endpoint in self._slow or self._timeout_count + 1 == CONNECT_TIMEOUTS_MAX
+        self._is_patient = is_last_chance or len(self._balancer) == 1
         timeouts = request.extensions.get("timeout", {})
-        has_alternative = len(self._balancer) > len(self._unreachable) + 1
-        if has_alternative:  # the last one gets all the time that the caller allows
+        if not self._is_patient:  # otherwise it gets all the time that the caller allows
             allowed_s = timeouts.get("connect") or self._connect_timeout_s
             timeouts = {**timeouts, "connect": min(allowed_s, self._connect_timeout_s)}
         url = request.url
@@ -74,8 +80,10 @@ class Route:
         self._balancer.avoid(endpoint)
         self._error = error
         if isinstance(error, library.ConnectError | library.ConnectTimeout):
-            self._unreachable.add(endpoint)
-            self._timeout_count += isinstance(error, library.ConnectTimeout)
+            is_timeout = isinstance(error, library.ConnectTimeout)
+            failed = self._slow if is_timeout and not self._is_patient else self._unreachable
+            failed.add(endpoint)
+            self._timeout_count += is_timeout
             return self._timeout_count < CONNECT_TIMEOUTS_MAX
         self._repeat_count += 1  # possibly to the same endpoint, where another worker may serve it
         is_broken = not isinstance(error, library.TimeoutException)
@@ -87,6 +95,8 @@ class Route:
             error: Exception = self._library.ConnectError(f"{host} has just lost its last healthy instance")
             return error
         reason = _describe(self._error)
+        if self._follower.error:
+            reason += f"; the list may be outdated: {self._follower.error}"
         error = type(self._error)(f"no instance of {host} could be reached; the last error was: {reason}")
         error.__cause__ = self._error
         return error

@@ -69,11 +69,11 @@ class SyncTransport(_Pools):
         if not self._picker.handles(host):
             return self._direct.handle_request(request)
         try:
-            balancer = self._picker._balancer(host, _lookup_timeout_s(request))
+            follower = self._picker._find(host, _lookup_timeout_s(request))
         except NoInstance as error:
             raise self.library.ConnectError(str(error)) from error
         pool = self._pools.get(host, self._create_pool)
-        route = Route(self.library, request, balancer, self._connect_timeout_s)
+        route = Route(self.library, request, follower, self._connect_timeout_s)
         while True:
             try:
                 response = pool.handle_request(route.next_request())
@@ -108,11 +108,11 @@ class AsyncTransport(_Pools):
         if not self._picker.handles(host):
             return await self._direct.handle_async_request(request)
         try:
-            balancer = await self._picker._balancer_async(host, _lookup_timeout_s(request))
+            follower = await self._picker._find_async(host, _lookup_timeout_s(request))
         except NoInstance as error:
             raise self.library.ConnectError(str(error)) from error
         pool = self._pools.get(host, self._create_pool)
-        route = Route(self.library, request, balancer, self._connect_timeout_s)
+        route = Route(self.library, request, follower, self._connect_timeout_s)
         while True:
             try:
                 response = await pool.handle_async_request(route.next_request())
@@ -137,6 +137,6 @@ class AsyncTransport(_Pools):
 
 
 def _lookup_timeout_s(request: Any) -> float:
-    """Return how long a name's first request may wait for its list. Like a DNS lookup, that is part of connecting."""
+    """Return how long a request may wait for a list. Like a DNS lookup, that is part of connecting."""
     timeout_s: float | None = request.extensions.get("timeout", {}).get("connect")
     return FIRST_LIST_S if timeout_s is None else timeout_s

@@ -14,7 +14,12 @@ from tests.protocol.swim.bench import ME, started
 from tests.support import ROOT
 from tools.pages.token_table import draw_tokens
 
-PAGES = (ROOT / "ARCHITECTURE.md", ROOT / "SECURITY.md", ROOT / "docs/design/simulator.md")
+PAGES = (
+    ROOT / "ARCHITECTURE.md",
+    ROOT / "SECURITY.md",
+    ROOT / "docs/design/simulator.md",
+    ROOT / "docs/design/membership.md",
+)
 BLOCK = re.compile(r"(?<=<!-- drawn: )(\w+)( -->\n).*?(?=<!-- end -->)", re.DOTALL)
 
 

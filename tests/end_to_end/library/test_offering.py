@@ -6,6 +6,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
@@ -14,7 +15,7 @@ import pytest
 
 import shoal
 from shoal import blocking
-from shoal.discovery import Offer
+from shoal.discovery import Offer, drain
 from shoal.httpx import Transport
 from shoal.simulations.processes.port_block import free_address, free_port
 from tests.support import ROOT
@@ -173,6 +174,25 @@ def test_port_stays_listed_when_one_of_its_workers_exits(scene, is_embedded):
     scene.wait_for(0)
 
 
+def test_workers_go_on_accepting_until_their_withdrawal_has_spread(scene):
+    process = scene.serve("fastapi", "--workers", "2")
+    scene.wait_for(2)
+    changes = scene.node.watch(kinds="service")
+    process.terminate()
+    next(changes)
+    time.sleep(drain.DRAIN_S / 5)
+    assert scene.http.get(f"http://127.0.0.1:{scene.port}/").is_success
+    process.wait(EXIT_S)
+
+
+async def test_offer_on_a_trio_node_is_withdrawn_when_its_block_ends(tmp_path):
+    async with shoal.open_node(shoal.Config.local(name="a", bind="127.0.0.1:0", data_dir=tmp_path)) as node:
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            async with Offer(node, "web", server.getsockname()[1]):
+                await node.wait(service="web", timeout=EXIT_S)
+            assert await node.instances("web") == []
+
+
 def test_killed_server_turns_critical_on_its_agent(scene):
     process = scene.serve()
     scene.wait_for(1)
@@ -225,7 +245,9 @@ with shoal.blocking.Cluster(config) as node, socket.create_server(("127.0.0.1", 
         assert process.communicate("\n", EXIT_S)[0] == "[]\n"
 
 
-@pytest.mark.parametrize("arguments", [{"port": 0}, {"port": 80, "tag": "v1"}, {"port": "80"}])
+@pytest.mark.parametrize(
+    "arguments", [{"port": 0}, {"port": 80, "tag": "v1"}, {"port": "80"}, {"port": 80, "check": {"ttl": "9s"}}]
+)
 def test_invalid_offer_is_rejected_at_once(scene, arguments):
     with pytest.raises(shoal.InvalidRequest):
         Offer(scene.node, "web", **arguments)

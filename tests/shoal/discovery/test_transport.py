@@ -3,13 +3,17 @@
 import asyncio
 import ssl
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 from importlib import import_module
 
+import httpx
 import pytest
 import trio
 
 import shoal
 from shoal.discovery.routing import CONNECT_TIMEOUTS_MAX, REPEATS_MAX
+from shoal.httpx import AsyncTransport, Transport
 from tests.support.certificate import make_certificate
 
 pytestmark = pytest.mark.slow
@@ -101,9 +105,37 @@ def test_caller_that_reaches_nobody_gives_up(caller, serve, add_dead):
     for _ in range(CONNECT_TIMEOUTS_MAX):
         add_dead(is_silent=True)
     server = serve(**AS_LAST_RESORT)
-    error, second = caller.send(URL, URL, connect_timeout=0.1)
+    error, second = caller.send(URL, URL, timeout=caller.library.Timeout(5, connect=2), connect_timeout=0.1)
     assert isinstance(error, caller.library.ConnectTimeout)
     assert second == server.port
+
+
+def test_instance_that_misses_the_short_timeout_gets_the_callers(cluster, serve, add_dead):
+    """A stalled event loop makes even a healthy instance miss it."""
+    add_dead()
+    server = serve()
+
+    async def stall(event, _):
+        if event == "connection.connect_tcp.started":
+            asyncio.get_running_loop().call_soon(time.sleep, 0.1)
+
+    async def send():
+        async with httpx.AsyncClient(transport=AsyncTransport(cluster, connect_timeout=0.05)) as http:
+            return (await http.get(URL, extensions={"trace": stall})).json()
+
+    assert asyncio.run(send()) == server.port
+
+
+def test_request_waits_for_an_instance_that_has_only_just_gone(cluster, serve):
+    server = serve()
+    with httpx.Client(transport=Transport(cluster)) as http, ThreadPoolExecutor() as pool:
+        http.get(URL)
+        cluster.deregister(f"web-{server.port}")
+        time.sleep(0.1)
+        waiting = pool.submit(http.get, URL)
+        time.sleep(0.1)
+        cluster.register("web", server.port)
+        assert waiting.result().json() == server.port
 
 
 @pytest.mark.parametrize("fault", ["dies before the headers", "dies before the body"])
