@@ -41,7 +41,7 @@ def read_consul_file(text: str, file: Path) -> dict[str, Any]:
     """
     if not text.strip():
         return {}
-    is_hcl = file.suffix == ".hcl" and not text.lstrip().startswith("{")
+    is_hcl = file.suffix.lower() == ".hcl" and not text.lstrip().startswith("{")
     try:
         if is_hcl:
             from shoal.node.config.hcl import parse_hcl  # only a node with such a file pays for the import

@@ -8,6 +8,7 @@ settings and are read last, so that a definition in another format takes precede
 import os
 import re
 import shlex
+import tomllib
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -107,7 +108,7 @@ class ConfigFiles:
             self.definitions.warn(f"if {file} is a Serf configuration, {advice}")
 
     def _read_content(self, text: str, file: Path) -> None:
-        if file.suffix in CONSUL_SUFFIXES:
+        if is_consul_file(text, file):
             self.definitions.read(file, read_consul_file(text, file))
             return
         values = read_toml(text, file)
@@ -144,6 +145,17 @@ class ConfigFiles:
             source = f"{self.sources[key]}, {file}"
         self.settings[key] = value
         self.sources[key] = source
+
+
+def is_consul_file(text: str, file: Path) -> bool:
+    """Return whether a file is JSON or HCL. With an uppercase extension, valid TOML is still read as TOML."""
+    if file.suffix in CONSUL_SUFFIXES or file.suffix.lower() not in CONSUL_SUFFIXES:
+        return file.suffix in CONSUL_SUFFIXES
+    try:
+        tomllib.loads(text)
+    except tomllib.TOMLDecodeError:
+        return True
+    return False
 
 
 def find_files(file: str | None, directories: Iterable[str]) -> list[Path]:

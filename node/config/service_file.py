@@ -3,8 +3,8 @@
 from pathlib import Path
 from typing import Any
 
-from shoal.node.config.definitions import CONSUL_SUFFIXES, DefinitionReader, read_consul_file
-from shoal.node.config.files import read_config_text
+from shoal.node.config.definitions import DefinitionReader, read_consul_file
+from shoal.node.config.files import is_consul_file, read_config_text
 from shoal.node.config.parse import ConfigError
 from shoal.node.config.secret_text import exposure_warnings
 from shoal.node.config.toml import read_toml
@@ -19,7 +19,7 @@ def read_service_file(file: Path) -> tuple[list[dict[str, Any]], tuple[str, ...]
         ConfigError: it is unreadable or invalid, defines no service, or defines a node check.
     """
     text = read_config_text(file)
-    is_toml = file.suffix not in CONSUL_SUFFIXES and not text.lstrip().startswith("{")
+    is_toml = not is_consul_file(text, file) and not text.lstrip().startswith("{")
     reader = DefinitionReader()
     try:
         values = read_toml(text, file) if is_toml else read_consul_file(text, file)

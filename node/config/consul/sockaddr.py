@@ -29,13 +29,20 @@ _SORT_KEYS: dict[str, Callable[[HostAddress], Any]] = {
 
 
 def find_interface(text: str) -> str | None:
-    """Return the name in `{{ GetInterfaceIP "eth0" }}`, or None for any other text."""
+    """Return the name in `{{ GetInterfaceIP "eth0" }}`, or None for any other text.
+
+    It is also None if the interface has several candidates, since Shoal would not choose among them as Consul does.
+    """
     found = _INTERFACE_IP.fullmatch(text)
     if found is None:
         return None
     with suppress(ValueError):
         names = {one.interface for one in list_addresses() if _has_name(one, found[1])}
         if names and found[1] not in names:  # it is a pattern, such as "eth"
+            return None
+        candidates = _read_source(["GetInterfaceIPs", found[1]])
+        preferred = [one for one in candidates if one.ip.version == candidates[0].ip.version]
+        if len(preferred) > 1:
             return None
     return found[1]
 

@@ -327,3 +327,17 @@ def test_hcl_is_read_without_docstrings_and_assertions():
     command = [sys.executable, "-OO", "-bb", "-W", "error", "-c", program]
     result = subprocess.run(command, input=HCL, capture_output=True, text=True, timeout=60, check=True)
     assert (result.stdout, result.stderr) == (f"{parse_hcl(HCL)}\n", "")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("site.JSON", '{"service": {"name": "web"}}'),
+        ("site.Hcl", 'service { name = "web" }'),
+        ("site.JSON", '[[service]]\nname = "web"'),
+    ],
+)
+def test_named_file_may_have_an_uppercase_extension(tmp_path, name, text):
+    (tmp_path / name).write_text(text)
+    config = load_config({"config": str(tmp_path / name)}, {"HOME": "/h"})
+    assert [service.name for service in config.definitions.services] == ["web"]

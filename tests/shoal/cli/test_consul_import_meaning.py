@@ -254,3 +254,20 @@ def test_import_says_when_it_cannot_tell_the_address(run, monkeypatch, interface
     advertised, notes = import_advertised(run, name, {"node_name": "n1"})
     assert advertised is None
     assert "cannot tell" in notes
+
+
+@pytest.mark.parametrize(
+    ("addresses", "bind"),
+    [("10.9.0.1/24 10.19.0.1/16", "10.19.0.1:8301"), ("10.9.0.1/24 fd00::5/64 fd00::6/48", "eth0:8301")],
+)
+def test_interface_with_several_addresses_gets_the_one_that_consul_chose(run, monkeypatch, addresses, bind):
+    fake_host(monkeypatch, Path("routes"), {"lo": "127.0.0.1/8", "eth0": addresses})
+    Path("consul.json").write_text(json.dumps({"bind_addr": '{{ GetInterfaceIP "eth0" }}'}))
+    assert tomllib.loads(run("config", "import", "consul.json").stdout)["bind"] == bind
+
+
+def test_reconnect_timeout_suggests_an_ephemeral_member(run, host):
+    imported, _ = convert(run, {"advertise_reconnect_timeout": "10m"})
+    assert "uncomment `ephemeral`" in " ".join(imported.stderr.split())
+    assert tomllib.loads(imported.stdout).get("ephemeral") is None
+    assert "ephemeral = true" in imported.stdout
