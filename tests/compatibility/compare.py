@@ -42,8 +42,13 @@ def _broken_calls(before: dict[str, Any], now: dict[str, Any]) -> Iterator[str]:
             yield f"*{one.name} is gone"
         if one.kind in NAMED and (same is None or same.kind not in NAMED):
             yield f"{one.name} is no longer a keyword"
-        if one.kind in POSITIONAL and not (
-            index < len(new) and new[index].kind in POSITIONAL and (one.kind not in NAMED or new[index] is same)
+        is_private = one.name.startswith("_")
+        if (
+            one.kind in POSITIONAL
+            and not is_private
+            and not (
+                index < len(new) and new[index].kind in POSITIONAL and (one.kind not in NAMED or new[index] is same)
+            )
         ):
             yield f"{one.name} has lost its position"
     required = {one.name for one in old if not one.is_optional}

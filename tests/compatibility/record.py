@@ -45,7 +45,7 @@ MODULES = (
     "shoal.testing",
     "node",
 )
-HANDED_OUT = ("Node", "Nodes", "AsyncNodes", "Simulation", "Machine", "Fault", "Result")
+HANDED_OUT = ("Node", "Nodes", "AsyncNodes", "Simulation", "Machine")
 """Classes that only Shoal constructs."""
 PROTOCOL_METHODS = ("__aenter__", "__aiter__", "__contains__", "__enter__", "__getitem__", "__iter__", "__len__")
 NODE_ATTRIBUTES = ("config", "started_at", "ended", "ending", "services", "catalog", "event_log", "journal")
