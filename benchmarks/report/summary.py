@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS, PROPAGATION_PARTS
 from shoal.benchmarks.report.results import Reading, Results
-from shoal.benchmarks.report.tables import HEAL_KEY, format_range, format_reading, markdown_table
+from shoal.benchmarks.report.tables import format_range, format_reading, markdown_table
 
 LINE_WIDTH = 120
 LEVEL_RATIO = 1.15
@@ -36,6 +36,8 @@ SUMMARY = (
     Comparison("faults32", "rack_last", "A dead rack is detected, 8 of 32", "s"),
     Comparison("faults", "rack_last", "A dead rack is detected, 25 of 100", "s"),
     Comparison("faults", "rack_bytes", "Bytes that a survivor sends for 25 of 100", "kB"),
+    Comparison("heal32", "partition_last", "A partition of 32 nodes is detected", "s"),
+    Comparison("heal100", "partition_last", "A partition of 100 nodes is detected", "s"),
     Comparison("heal32", "partition_heal", "A partition of 32 nodes heals", "s"),
     Comparison("heal100", "partition_heal", "A partition of 100 nodes heals", "s"),
     Comparison("faults", "freeze_failed", "False verdicts among 100 nodes that are starved of CPU", ""),
@@ -61,6 +63,7 @@ HEADLINES = (
     ("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
     ("faults", "host_last", "Time until all nodes detect a dead host (1 of 100)", "s"),
     ("faults", "rack_last", "Time until all nodes detect a dead rack (25 of 100)", "s"),
+    ("heal100", "partition_last", "Time until all nodes detect a partition (100 nodes)", "s"),
     ("heal100", "partition_heal", "Time to heal a partition (100 nodes)", "s"),
     ("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
     ("idle", "cpu", "Idle CPU per node", "ms/s"),
@@ -78,20 +81,20 @@ def render_summary(results: Results) -> str:
         measured = [(title, reading) for title, reading in others.items() if reading is not None]
         if ours is None or not measured:
             continue
-        cells = [_format(reading, row.key, row.unit) for reading in (ours, *others.values())]
+        cells = [_format(reading, row.unit) for reading in (ours, *others.values())]
         other, theirs = measured[0]
         rows.append([row.label, *cells, _name_winner(row, ours, other, theirs)])
     return markdown_table(["", "Shoal", *OTHERS.values(), "Better"], rows)
 
 
-def _format(reading: Reading | None, key: str, unit: str) -> str:
+def _format(reading: Reading | None, unit: str) -> str:
     text = format_reading(reading, unit)
-    return text + format_range(reading) if reading is not None and key == HEAL_KEY else text
+    return text if reading is None else text + format_range(reading)
 
 
 def _name_winner(row: Comparison, ours: Reading, other: str, theirs: Reading) -> str:
     lower, higher = sorted((ours.median, theirs.median))
-    if higher <= lower * LEVEL_RATIO or (row.key == HEAL_KEY and _ranges_overlap(ours, theirs)):
+    if higher <= lower * LEVEL_RATIO or _ranges_overlap(ours, theirs):
         return "Level"
     best = higher if row.is_higher_better else lower
     return "Shoal" if ours.median == best else other
@@ -106,7 +109,7 @@ def render_headlines(results: Results) -> str:
     versions = results["idle"].tools
     products = [f"{title} {versions.get(title, '')}".strip() for title in PRODUCTS.values()]
     rows = [
-        [label, *(_format(results[part].readings.get(f"{name}: {key}"), key, unit) for name in PRODUCTS)]
+        [label, *(_format(results[part].readings.get(f"{name}: {key}"), unit) for name in PRODUCTS)]
         for part, key, label, unit in HEADLINES
         if part in results and f"shoal: {key}" in results[part].readings
     ]
