@@ -98,6 +98,7 @@ class Node:
         self.history = components.history
         self.member_list = components.member_list
         self.completeness = components.completeness
+        self.peer_feed = components.peer_feed
         self.catalog = components.catalog
         self.services = components.services
         self.external = components.external
@@ -254,12 +255,12 @@ class Node:
     @property
     def is_leaving(self) -> bool:
         """True if this node has announced its leave and has not rejoined."""
-        return self.engine.local.has_left
+        return self.engine.standing.has_left
 
     @property
     def is_waiting(self) -> bool:
         """True if this node left in an earlier run, and stays alone until it joins or is invited."""
-        return self.engine.context.standing.is_waiting
+        return self.engine.standing.is_waiting
 
     @property
     def is_isolated(self) -> bool:
@@ -397,7 +398,7 @@ class Node:
             await self._state.flush("this node has left")
             await self.history.save_actions()
         finally:
-            if self.engine.context.standing.is_exiting:  # a join may have overtaken the leave
+            if self.engine.standing.is_exiting:  # a join may have overtaken the leave
                 self.ending.set()
 
     @while_open
@@ -449,7 +450,7 @@ class Node:
             self.member_list.force_leave(member, prune=prune)
         elif (reaped := self.completeness.find_missing(node)) is not None:
             id, name = reaped, self.completeness.name_of(reaped)
-            self.completeness.dismiss(id)
+            self.peer_feed.dismiss(id)
             if prune:
                 self.driver.perform(self.engine.forget_contact(self.driver.now, id))
         else:

@@ -215,7 +215,7 @@ class Run:
     @property
     def members(self) -> list[Node]:
         """The running nodes that have not left and were not revoked by another member."""
-        standing = [node for node in self.world.nodes if node.running and not node.engine.local.has_left]
+        standing = [node for node in self.world.nodes if node.running and not node.engine.standing.has_left]
         return _without_revoked(standing) if len(self.world.revocations) else standing
 
     def is_one_view(self) -> bool:

@@ -242,7 +242,8 @@ class CatalogView:
     def offers(self, service: str) -> Iterator[Offer]:
         """Like `instances`, but including the `consul` service, which every member offers without registering it."""
         if service.lower() == OWN_SERVICE:
-            return ((node, () if node.is_external else [own_service(node)]) for node in self.nodes())
+            members = filter(None, map(self._view_of, self._catalog.shown_member_ids()))
+            return ((node, [own_service(node)]) for node in members)
         return self.instances(service)
 
     def datacenters_of(self, service: str) -> set[str]:

@@ -119,7 +119,7 @@ class ClusterTokens:
             grant = parse_token(secret)
         except MalformedMessage:
             return None
-        is_in_touch = not (self._sync.is_partial or self._driver.engine.local.has_left)
+        is_in_touch = not (self._sync.is_partial or self._driver.engine.standing.has_left)
         is_new = grant.id not in self._entries and grant.created_ms >= self._started_ms
         if is_new and is_in_touch and self._is_authentic(grant):
             self._merge(TokenRecord(grant))
@@ -173,7 +173,7 @@ class ClusterTokens:
             raise InvalidRequest("a cluster token's lifetime must be at most 87600h (ten years)")
         if _has_expired(grant):
             raise InvalidRequest("the token has already expired by this node's clock: check the clocks of both hosts")
-        if self._driver.engine.local.has_left:
+        if self._driver.engine.standing.has_left:
             raise NotActive("this node has left the cluster: rejoin first")
         if grant.id not in self._entries and self._find_evictions(TokenRecord(grant)) is None:
             raise _table_full()
@@ -199,7 +199,7 @@ class ClusterTokens:
 
     def _announce_revocation(self, record: TokenRecord) -> None:
         advice = "the token is revoked on this node only, so revoke it on another member too"
-        if self._driver.engine.local.has_left:
+        if self._driver.engine.standing.has_left:
             raise NotActive(f"this node has left the cluster: {advice}")
         try:
             self._publish(record.grant.id)

@@ -120,7 +120,7 @@ class Discovery:
                 self._retries.clear()
                 self._seeds.discovery_refusal = ""
                 # A node that starts revoked has left without pausing its seeds.
-                while self._seeds.is_paused or self._driver.engine.local.has_left:
+                while self._seeds.is_paused or self._driver.engine.standing.has_left:
                     self._changed = trio.Event()
                     await self._changed.wait()
                 await self._run_session()

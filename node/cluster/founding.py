@@ -16,8 +16,8 @@ from enum import Enum
 
 from shoal.node.cluster.seeds import Seeds
 from shoal.node.transport.driver import Driver, MembersChanged
-from shoal.node.view.completeness import Completeness
 from shoal.node.view.fact_count import Doubt
+from shoal.node.view.peer_feed import PeerFeed
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged, Synced
 from shoal.protocol.swim.facts.pacer import Priority
@@ -39,12 +39,12 @@ class _Rejection(Enum):
 class Founding:
     """Decides when a provisional node is established."""
 
-    def __init__(self, driver: Driver, seeds: Seeds, completeness: Completeness) -> None:
+    def __init__(self, driver: Driver, seeds: Seeds, peer_feed: PeerFeed) -> None:
         self._driver = driver
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
         self._seeds = seeds
-        self._completeness = completeness
+        self._peer_feed = peer_feed
         driver.subscribe(lambda _: self.update(), MembersChanged, Synced)
         driver.subscribe(self._on_fact, FactMerged)
 
@@ -62,8 +62,8 @@ class Founding:
     def update(self) -> None:
         """Establish this node if it may be, and tell its peers whether it is rejected."""
         if self._peers.is_provisional and self._may_establish():
-            self._completeness.establish()
-        if self._driver.engine.local.has_left:  # the peers that stay still need the evidence
+            self._peer_feed.establish()
+        if self._driver.engine.standing.has_left:  # the peers that stay still need the evidence
             return
         value = self._own_rejection().value
         if value != self._value(self._membership.own_id, REJECTED_KEY):

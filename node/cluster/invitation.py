@@ -228,7 +228,7 @@ class Inviter:
         result = self._result(peer, since, attempt)
         if result is not None:
             return result
-        if self._engine.local.has_left and self._membership.is_live(peer):
+        if self._engine.standing.has_left and self._membership.is_live(peer):
             return self.unseated("this node was admitted but then had to leave")
         return self.unseated("the peer completed the handshake but did not become a member")
 
@@ -237,7 +237,7 @@ class Inviter:
 
         A rejected handshake cannot have brought the peer, unless the peer was revoked in the middle of it.
         """
-        if self._engine.local.has_left:  # our member list is stale
+        if self._engine.standing.has_left:  # our member list is stale
             return None
         member = self._membership.get(peer)
         is_live = member is not None and member.is_live

@@ -261,7 +261,7 @@ class JoinTokens:
     @property
     def _is_away(self) -> bool:
         membership = self._driver.engine.membership
-        return self._driver.engine.local.has_left or membership.revocations.is_revoked(membership.own_id)
+        return self._driver.engine.standing.has_left or membership.revocations.is_revoked(membership.own_id)
 
     async def _save(self, token: StoredJoinToken) -> None:
         with trio.CancelScope(shield=True):  # keep memory and disk consistent

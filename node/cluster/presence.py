@@ -24,7 +24,8 @@ from shoal.node.runtime.host import new_rng
 from shoal.node.storage.state import State
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
-from shoal.node.view.completeness import STOPPING, Completeness
+from shoal.node.view.completeness import STOPPING
+from shoal.node.view.peer_feed import PeerFeed
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced
@@ -48,18 +49,19 @@ class Presence:
         state: State,
         config: Config,
         dialer: Dialer,
-        completeness: Completeness,
+        peer_feed: PeerFeed,
         refusals: ContactRefusals,
     ) -> None:
         self._driver = driver
         self._engine = driver.engine
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
-        self._standing = driver.engine.context.standing
+        self._standing = driver.engine.standing
         self._state = state
         self._configured_seeds = config.join
         self._dialer = dialer
-        self._completeness = completeness
+        self._peer_feed = peer_feed
+        self._completeness = peer_feed.completeness
         self._refusals = refusals
         self._was_ready = False
         self._leave_ended = trio.Event()
@@ -76,7 +78,7 @@ class Presence:
             self.update_readiness,
             supervisor=driver.supervisor,
         )
-        self._founding = Founding(driver, self.seeds, completeness)
+        self._founding = Founding(driver, self.seeds, peer_feed)
         self.discovery: Discovery | None = None
         if config.discover is not None:
             self.discovery = Discovery(
@@ -98,7 +100,7 @@ class Presence:
         """Why this node is not a member, or an empty string if it is."""
         if self._membership.revocations.is_revoked(self._membership.own_id):
             return "this node was revoked: an operator must reinstate it"
-        return "this node has left its cluster" if self._engine.local.has_left else ""
+        return "this node has left its cluster" if self._engine.standing.has_left else ""
 
     @property
     def join_failure(self) -> str:
@@ -155,9 +157,9 @@ class Presence:
     def _start_joining(self, *, is_provisional: bool) -> None:
         self._was_ready = False
         self._engine.context.book.prioritize(self._driver.now, self._state.left_behind or ())
-        self._completeness.start(FirstSync.JOINING, is_provisional=is_provisional)
+        self._peer_feed.start(FirstSync.JOINING, is_provisional=is_provisional)
         if not (self.choose_seeds() or self.discovery):
-            self._completeness.stop_joining(seeks_former_members=True)
+            self._peer_feed.stop_joining(seeks_former_members=True)
 
     async def join(self, addresses: Sequence[str], timeout_s: float) -> list[Attempt]:
         """Join through each address, and return the results in the same order."""
@@ -193,7 +195,7 @@ class Presence:
         effects = self._engine.leave(self._driver.now, to_exit=not stay, on_error=on_error)
         self._driver.perform(effects)
         if not stay:
-            self._completeness.handle_exit()
+            self._peer_feed.handle_exit()
         await self._leave_ended.wait()
 
     async def announce_restart(self, grace_s: float) -> None:
@@ -232,7 +234,7 @@ class Presence:
 
     def _on_only_own_seeds(self) -> None:
         if not (self.discovery and self.discovery.is_searching):
-            self._completeness.stop_joining(seeks_former_members=self._has_former_peers)
+            self._peer_feed.stop_joining(seeks_former_members=self._has_former_peers)
 
     def _on_nobody_discovered(self) -> None:
         if not self.seeds.seeds or self.seeds.is_first:
@@ -264,7 +266,7 @@ class Presence:
 
     def _stay_alone(self) -> None:
         self.seeds.pause()
-        self._completeness.start(FirstSync.DONE)
+        self._peer_feed.start(FirstSync.DONE)
 
 
 def _join_reasons(*reasons: str) -> str:

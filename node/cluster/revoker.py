@@ -206,7 +206,7 @@ class Revoker:
 
     def check_active(self) -> None:
         """Raise `NotActive` if this node has left."""
-        if self._driver.engine.local.has_left:
+        if self._driver.engine.standing.has_left:
             raise NotActive("this node has left the cluster: rejoin first")
 
     def _stored(self, id: MemberId) -> Revocation | None:

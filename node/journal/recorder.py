@@ -133,7 +133,7 @@ class Recorder:
                 return
 
     def _has_complete_view(self) -> bool:
-        return not (self._sync.is_partial or self._engine.local.has_left or self._engine.context.standing.is_waiting)
+        return not (self._sync.is_partial or self._engine.standing.has_left or self._engine.standing.is_waiting)
 
     def _start_over(self, _: OthersDropped) -> None:
         """Begin a new epoch, because this node has left and emptied its member list."""
@@ -202,7 +202,7 @@ class Recorder:
         change = event.change
         if isinstance(change, Change):
             self._on_member(event.at, change)
-        elif self._engine.local.has_left:  # a leave empties this node's catalog, but the services still exist
+        elif self._engine.standing.has_left:  # a leave empties this node's catalog, but the services still exist
             return
         elif isinstance(change, ServiceChange):
             self._on_service(event.at, change)

@@ -171,7 +171,7 @@ class Carriers:
         is_alone = is_partial and self._membership.live_count <= 1
         awaited = filter(self._membership.is_live, self._context.peers.ids(AWAITED))
         return _Conditions(
-            may_publish=not (self._context.silent or is_alone or facts.is_full),
+            may_publish=not (self._context.standing.has_left or is_alone or facts.is_full),
             is_partial=is_partial,
             is_syncing=any(map(self._members.is_from_earlier_run, awaited)),
             wants_spares=catalog_usage < SPARE_CATALOG_USAGE and self.outbox.usage < SPARE_OWN_USAGE,

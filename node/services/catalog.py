@@ -136,6 +136,11 @@ class Catalog:
         ids = names if service is None else filter(names.__contains__, self.listings.by_name.get(service.lower(), ()))
         return sorted(ids, key=names.__getitem__)
 
+    def shown_member_ids(self) -> list[MemberId]:
+        """Like `shown_ids`, without the external nodes, of which there may be many more."""
+        names = self.listings.names
+        return sorted(filter(names.__contains__, self.nodes.members), key=names.__getitem__)
+
     def services(self) -> Iterator[list[Indexed[Service]]]:
         """Yield the services of each listed node. The catalog may change between two of them."""
         for id in tuple(self.listings.nodes):

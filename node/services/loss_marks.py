@@ -213,7 +213,7 @@ class LossMarks:
     def _superseded(self) -> list[Loss]:
         """Return other members' losses that this node's instances stand in for."""
         own_id = self._engine.context.own_id
-        if self._engine.context.silent or not self._own_services:
+        if self._engine.standing.has_left or not self._own_services:
             return []
         # This node's own reaping is published before the deletion, which may have to wait.
         others = (loss for loss in self._local() if loss.owner != own_id)

@@ -144,7 +144,7 @@ class Signer:
         return certificate
 
     def _find_asker(self, query: QueryReceived) -> Member:
-        if self._driver.engine.local.has_left:  # the handshake would bring this node back
+        if self._driver.engine.standing.has_left:  # the handshake would bring this node back
             raise InvalidRequest("it has left the cluster")
         member = self._membership.get(query.asker)
         if member is None or not member.is_live:

@@ -84,7 +84,7 @@ class PathCheck:
             supervisor.call(done)
 
     def _choose_peers(self) -> list[MemberId]:
-        peers = [] if self._context.silent else list(ring_successors(self._context))
+        peers = [] if self._context.standing.has_left else list(ring_successors(self._context))
         if len(peers) <= PEERS_MAX:
             return peers
         return [*peers[:SUCCESSOR_COUNT], *filter(self._is_doubtful, peers[SUCCESSOR_COUNT:])][:PEERS_MAX]

@@ -1,4 +1,4 @@
-"""Feeds the `PeerTable` from the engine, and tells every front end what it may serve.
+"""Tells every front end what it may serve.
 
 The catalog lives in memory, so a node starts with its own services only. A load balancer that read it then would drop
 every other route. Front ends therefore serve cluster-wide reads only while `is_readable`. While `cut_off_reason` is
@@ -6,50 +6,20 @@ set, they serve what they have, and return an error in place of an empty result,
 """
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Final
 
 import trio
 
-from shoal.node.transport.driver import Driver, MembersChanged
-from shoal.node.view.datacenters import PeerDatacenters, Trust
-from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
+from shoal.node.transport.driver import Driver
+from shoal.node.view.datacenters import Trust
+from shoal.node.view.fact_count import Doubt
 from shoal.node.view.member_list import MemberList
-from shoal.node.view.missing_fact import MISSING_KEY
-from shoal.node.view.witnesses import Witnesses
-from shoal.protocol.purpose import Purpose
-from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.probe import ANSWERED_INTERVALS
-from shoal.protocol.swim.effects import (
-    Changed,
-    ChangeKind,
-    Dial,
-    FactMerged,
-    FactsMissing,
-    JoinEnded,
-    Refuted,
-    RevocationMerged,
-    Synced,
-)
-from shoal.protocol.swim.members.coverage import Coverage, coverage
-from shoal.protocol.swim.members.fact_digest import IN_DOUBT_KEY
-from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import (
-    ARRIVING,
-    AWAITED,
-    GONE,
-    LIVE,
-    PRESENT,
-    SILENT,
     FirstSync,
-    Input,
-    PeerState,
     View,
 )
-from shoal.protocol.swim.sync.reasons import SyncReason
-from shoal.protocol.swim.values.evidence import PathResult, dial_result
 from shoal.protocol.ulid import MemberId, format_ulid
-from shoal.protocol.wire.statement import RELAYS_FACTS
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
 STOPPING: Final = "this node is leaving its cluster and shutting down"
@@ -71,7 +41,7 @@ class CatalogUnavailable(TimeoutError):
 
 
 class Completeness:
-    """The node's `View`. It is complete until `start`."""
+    """The node's `View`. It is complete until its `PeerFeed` starts."""
 
     def __init__(self, driver: Driver, members: MemberList, on_change: OnChange) -> None:
         self.view = View.COMPLETE
@@ -80,24 +50,11 @@ class Completeness:
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
         self._members = members
-        self._counts = FactCounts(driver)
-        self._witnesses = Witnesses(driver, members, self._counts)
-        self._datacenters = PeerDatacenters(self._peers)
         self._trusted_datacenters: frozenset[str] = frozenset()
         self._on_change = on_change
-        self._reported = self._summarize()
+        self._reported = self._summarize(Doubt.NONE)
         self._reported_trust = self._trust
         self._changed = trio.Event()
-        self._timer = trio.CancelScope()
-        driver.subscribe(self._on_changed, Changed, is_core=True)
-        driver.subscribe(self._on_members_changed, MembersChanged, is_core=True)
-        driver.subscribe(lambda effect: self.handle_synced(effect.peer), Synced, is_core=True)
-        driver.subscribe(self._on_dial, Dial, is_core=True)
-        driver.subscribe(self._on_join_ended, JoinEnded, is_core=True)
-        driver.subscribe(self._on_fact, FactMerged)
-        driver.subscribe(lambda effect: self._await_facts(effect.owner), FactsMissing, is_core=True)
-        driver.subscribe(lambda _: self._counts.recount(), Refuted, is_core=True)
-        driver.subscribe(self._on_revocation, RevocationMerged, is_core=True)
 
     @property
     def is_readable(self) -> bool:
@@ -223,301 +180,30 @@ class Completeness:
         if not self.is_readable:
             raise CatalogUnavailable(self.unreadable_reason)
 
-    # --- inputs ---------------------------------------------------------------------------------
-
-    def start(self, first_sync: FirstSync, *, is_provisional: bool = False) -> None:
-        """Change what the node expects: it is about to join a cluster, or is alone by design."""
-        self._peers.start(self._driver.now, {}, first_sync)
-        self._peers.is_provisional = is_provisional
-        self._members.gaps.start_over()
-        self._on_members_changed(MembersChanged(None))
-
-    def establish(self) -> None:
-        """Accept the peers of a provisional node as its cluster."""
-        self._peers.is_provisional = False
-        self._members.store([member.id for member in self._membership if member.id != self._context.own_id])
-        self._update()
-
-    def stop_joining(self, *, seeks_former_members: bool) -> None:
-        """Stop expecting a cluster, because no seed leads to one. Former members get as long as in a large loss."""
-        wait_s = self._peers.doubt_s if seeks_former_members else 0.0
-        self._peers.stop_joining_at(self._driver.now + wait_s)
-        self._update()
-
-    def handle_exit(self) -> None:
-        """Wake the readers, now that `is_stopping` is true."""
-        self._update()
-
-    def dismiss(self, id: MemberId) -> None:
-        """Stop missing a member, because it is known to be gone."""
-        self._peers.apply(self._driver.now, Input.ENDED, [id])
-        self._datacenters.update(id, self._members.known(id))
-        self._update()
-
-    def _on_revocation(self, effect: RevocationMerged) -> None:
-        if effect.revocation.revoked:
-            self.dismiss(effect.revocation.subject)
-
-    def _lists_older_release(self) -> bool:
-        return any(not member.record.capabilities & RELAYS_FACTS for member in self._membership)
-
-    def _on_fact(self, effect: FactMerged) -> None:
-        if self._counts.handle_fact(effect):
-            self._arm()
-        if effect.fact is not None and effect.fact.key in (MISSING_KEY, IN_DOUBT_KEY):
-            self._witnesses.handle_fact(effect.fact)
-            self._arm()
-        member = self._membership.get(effect.owner)
-        if member is None:
-            return
-        if is_recount(effect.fact) and self._coverage(member).is_behind:
-            self._await_facts(member.id)
-        elif self._awaits_only_facts(member.id) and self._coverage(member) is Coverage.CURRENT:
-            self._peers.apply(self._driver.now, Input.SYNCED, [member.id])
-            self._update()
-
-    def _await_facts(self, id: MemberId) -> None:
-        if self._peers.state(id) in (LIVE, ARRIVING):
-            self._peers.apply(self._driver.now, Input.APPEARED, [id])
-            self._update()
-
-    def _awaits_only_facts(self, id: MemberId) -> bool:
-        """Return whether an awaited member needs no sync. After a start or a large loss, others may be absent."""
-        peers = self._peers
-        return (
-            peers.needs_sync and peers.first_sync is FirstSync.DONE and not peers.doubts_loss and peers.is_doubted(id)
-        )
-
-    def _coverage(self, member: Member) -> Coverage:
-        return coverage(self._membership.facts, member.record)
-
-    # --- failures and returns -------------------------------------------------------------------
-
-    def _on_changed(self, effect: Changed) -> None:
-        """Record a verdict before the event's subscribers ask whether it is in doubt."""
-        change = effect.change
-        now = self._driver.now
-        if change.status is Status.LEFT:
-            self._peers.apply(now, Input.ENDED, [change.id])
-        if change.kind is not ChangeKind.FAILED or (member := self._membership.get(change.id)) is None:
-            return
-        is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
-        if is_refused or member.record.stop_grace_s:
-            self._peers.apply(now, Input.ENDED, [member.id])
-        else:
-            self._peers.handle_timeout(now, member.id, hears_nobody=self._hears_nobody(member))
-
-    def _hears_nobody(self, failed: Member) -> bool:
-        """Return whether every probe has gone unanswered since a member was accused."""
-        context = self._context
-        silence_s = self._driver.now - context.answered_at
-        is_long = silence_s >= ANSWERED_INTERVALS * context.settings.probe_interval_s
-        if not is_long or context.answered_at >= failed.gone_at:
-            return False
-        has_excuse = any(member.record.stop_grace_s for member in self._listed(*PRESENT))  # it announced a stop
-        return not has_excuse
-
-    def _on_members_changed(self, effect: MembersChanged) -> None:
-        ids = self._members.follow(effect.ids)
-        for id in ids:
-            member = self._membership.get(id)
-            if (input := self._classify(id, member)) is not None:
-                self._peers.apply(self._driver.now, input, [id])
-            is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
-            self._peers.set_suspected(id, is_suspected=is_suspected)
-            self._datacenters.update(id, self._members.known(id))
-        self._witnesses.handle_members_changed(ids)
-        self._update()
-        self._members.store(ids)
-        self._arm()
-
-    def _classify(self, id: MemberId, member: Member | None) -> Input | None:
-        """Return what a change to the member list means for a peer's state, if anything."""
-        state = self._peers.state(id)
-        if member is not None and member.serf_status is Status.ALIVE:
-            if state in (GONE, SILENT):
-                return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
-            is_stopping = bool(member.record.stop_grace_s)  # its last changes are in flight
-            is_outdated = self._coverage(member) is Coverage.OUTDATED
-            return Input.APPEARED if is_outdated and not is_stopping else None
-        if member is None and self._members.is_remembered(id):
-            return None
-        has_left = member is not None and member.serf_status is Status.LEFT
-        stays_lost = state is SILENT and not has_left  # even after it is reaped
-        return None if stays_lost else Input.ENDED
-
-    def _has_missed_facts(self, member: Member) -> bool:
-        """Return whether the tree may not bring a member's facts. It spreads them only when the member joins."""
-        if self.view is not View.COMPLETE or self._driver.engine.streams.is_joining:
-            return True
-        state = self._coverage(member)
-        if state is Coverage.OUTDATED:
-            return True
-        if state is Coverage.REPUBLISHING:
-            return not _had_left(member)  # a start after a leave is like any join
-        contact = self._context.book.get(member.id)
-        had_failed = contact is not None and contact.member_s > 0
-        was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
-        return (had_failed or was_listed) and state.is_behind
-
-    # --- syncs ----------------------------------------------------------------------------------
-
-    def _on_dial(self, effect: Dial) -> None:
-        if effect.purpose is Purpose.SYNC:  # the engine has stopped waiting for the relay tree
-            self._count_arrivals()
-
-    def _on_join_ended(self, effect: JoinEnded) -> None:
-        if effect.peer is not None:
-            self._driver.perform([])  # the members that the join brought come first
-            self._count_arrivals()
-
-    def _count_arrivals(self) -> None:
-        """Await the new members whose facts are not all here."""
-        if self._peers.count(ARRIVING):
-            for member in self._listed(ARRIVING):
-                input = Input.APPEARED if self._coverage(member).is_behind else Input.SYNCED
-                self._peers.apply(self._driver.now, input, [member.id])
-            self._update()
-
-    def handle_synced(self, peer: MemberId) -> None:
-        """Record that this node holds every fact that a peer held."""
-        source = self._membership.get(peer)
-        if source is None or not source.is_live:  # if it left, it knows nobody else
-            return
-        self._driver.perform([])  # the members that the sync brought come first
-        now = self._driver.now
-        if self._peers.first_sync is not FirstSync.DONE and self._counts.doubts_loss(source):
-            failed = [member.id for member in self._membership if member.serf_status is Status.FAILED]
-            self._peers.share_doubt(now, failed)
-        delivered = [member.id for member in self._listed(ARRIVING, AWAITED) if self._has_delivered(source, member)]
-        self._peers.handle_synced(now, delivered)
-        self._members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
-        self._witnesses.handle_synced(source)
-        self._update()
-        self._sync_with_older_release()
-
-    def _has_delivered(self, peer: Member, member: Member) -> bool:
-        """Return whether a sync with a peer has brought the facts of a member."""
-        state = self._coverage(member)
-        if self._membership.facts.is_full:  # the sync may have brought more than fits
-            return state is Coverage.CURRENT
-        if member.id == peer.id:  # a restarted peer may only now have learned what it has to delete
-            return not state.is_stale and state is not Coverage.GAP
-        return not state.is_behind if counts_facts(member) else self._counts.is_complete(peer)
-
-    def _sync_with_older_release(self) -> None:
-        """Sync with one of the awaited members that sign no count. The end of that sync starts the next."""
-        older = [member for member in self._listed(AWAITED) if not counts_facts(member)]
-        if older and not self._membership.facts.is_full:  # in a full catalog, no sync ends the wait
-            member = self._context.rng.choice(older)  # so that an unreachable one does not block the others
-            self._driver.perform(
-                self._driver.engine.request_sync(self._driver.now, member.id, SyncReason.PULL_FROM_OLDER)
-            )
-
-    def _listed(self, *states: PeerState) -> Iterator[Member]:
-        """Yield the peers in some states that the engine lists."""
-        yield from filter(None, map(self._membership.get, self._peers.ids(*states)))
-
-    # --- results --------------------------------------------------------------------------------
-
-    def publish_count(self) -> None:
-        """Publish the first count of this node's facts. Call it once they are restored."""
-        self._counts.publish_count()
-
-    async def run(self) -> None:
-        """Serve the timeouts until canceled, and then queue whatever is not stored yet."""
-        try:
-            while True:
-                self._timer = trio.CancelScope()
-                self.advance()
-                with self._timer:
-                    await trio.sleep_forever()
-        finally:
-            self._members.flush()
-
-    def advance(self) -> None:
-        """Do what is due."""
-        now = self._driver.now
-        overdue = self._members.fail_overdue()
-        self._peers.apply(now, Input.ENDED, [member.id for member in overdue if member.record.stop_grace_s])
-        self._peers.handle_silence(now, [member.id for member in overdue if not member.record.stop_grace_s])
-        self._members.advance()
-        if now >= self._counts.next_deadline:
-            self._counts.publish_count()
-        if now >= self._witnesses.next_deadline:
-            self._witnesses.review()
-        self._update()
-
-    def _update(self) -> None:
-        now = self._driver.now
+    def report(self, view: View, trusted_datacenters: frozenset[str], doubt: Doubt) -> bool:
+        """Take the result of the `PeerFeed`. If it differs from the last one, wake the readers and return true."""
         before = self.view
-        self._peers.handle_contact(self._context.answered_at)
-        believed = self._peers.advance(now)
-        self._members.store(believed)
-        for id in believed:
-            self._datacenters.update(id, self._members.known(id))
-        local = self._membership.get(self._context.own_id)
-        if self._peers.is_uplink_overdue(now) and self._awaits_only_silent_datacenters(local):
-            self._peers.stop_waiting()
-        self.view = self._peers.view(now)
-        self._trusted_datacenters = self._datacenters.trusted(now, self.view, local)
-        if (summary := self._summarize()) != self._reported:
-            self._reported = summary
-            _log_change(before, self.view)
-            self._changed.set()
-            self._changed = trio.Event()
-            self._report_change()
-            self._publish_doubt()
-        self._arm()
-
-    def _awaits_only_silent_datacenters(self, local: Member | None) -> bool:
-        """Return whether holding reads would only delay the local ones. The facts of a live peer are on their way."""
-        if any(member.status is Status.ALIVE for member in self._listed(AWAITED)):
+        self.view = view
+        self._trusted_datacenters = trusted_datacenters
+        summary = self._summarize(doubt)
+        if summary == self._reported:
             return False
-        return self._datacenters.awaits_only_others(local)
+        self._reported = summary
+        _log_change(before, view)
+        self._changed.set()
+        self._changed = trio.Event()
+        self._report_change()
+        return True
+
+    def _summarize(self, doubt: Doubt) -> tuple[object, ...]:
+        peers = self._peers
+        doubts = (peers.doubted_count, doubt, self._trusted_datacenters)
+        return self.view, peers.first_sync, peers.is_provisional, doubts, self.is_stopping
 
     def _report_change(self) -> None:
         before = self._reported_trust
         after = self._reported_trust = self._trust
         self._on_change(lambda datacenter: before.covers(datacenter) and after.covers(datacenter))
-
-    def _publish_doubt(self) -> None:
-        if self._counts.publish_doubt(self._doubt):
-            self._members.store(self._peers.ids(SILENT))  # the first verdicts may have preceded the doubt
-
-    def _summarize(self) -> tuple[object, ...]:
-        peers = self._peers
-        doubts = (peers.doubted_count, self._doubt, self._trusted_datacenters)
-        return self.view, peers.first_sync, peers.is_provisional, doubts, self.is_stopping
-
-    @property
-    def _doubt(self) -> Doubt:
-        if self._peers.is_provisional:
-            return Doubt.AWAITING
-        if self._peers.doubts_own_loss:
-            return Doubt.LARGE_LOSS
-        return Doubt.AWAITING if self._peers.doubted_count and self._does_wait_concern_peers() else Doubt.NONE
-
-    def _does_wait_concern_peers(self) -> bool:
-        """Return whether peers must be told that this node's view is incomplete.
-
-        They rely on its member list, but check facts against each owner's digest. When a host returns, every node
-        awaits its facts, and saying so would make each node verify two facts from every other.
-        """
-        if self._peers.first_sync is not FirstSync.DONE or self._peers.doubts_loss:
-            return True
-        return not all(map(self._membership.is_live, self.missing())) or self._lists_older_release()
-
-    def _arm(self) -> None:
-        view_deadline = self._peers.next_deadline(self._driver.now)
-        deadlines = (self._members.next_deadline, self._counts.next_deadline, self._witnesses.next_deadline)
-        self._timer.deadline = min(view_deadline, *deadlines)
-
-
-def _had_left(member: Member) -> bool:
-    """Return whether a member had left, or was forced to, before its current record."""
-    earlier = [one.status for one in member.evidence if one.incarnation < member.incarnation]
-    return not earlier or earlier[-1] is Status.LEFT
 
 
 def _log_change(before: View, view: View) -> None:

@@ -162,11 +162,11 @@ class DatacenterLinks:
             while True:
                 async with self._limiter:
                     began_at = self._driver.now
-                    rtt_s = None if self._context.silent else await self._check(link)
+                    rtt_s = None if self._context.standing.has_left else await self._check(link)
                 if scope.cancel_called:
                     return
                 # After a stall or a backlog, responses may be waiting unread.
-                is_reliable = self._context.behind_at < began_at and not self._context.silent
+                is_reliable = self._context.behind_at < began_at and not self._context.standing.has_left
                 if is_reliable or rtt_s is not None:
                     self.record(name, rtt_s)
                 await trio.sleep(self._pause_s(link))

@@ -158,7 +158,7 @@ class MemberList:
         offset_s = stopped_at + down_s - now
         self._expire_at = now
 
-        is_member = not (self._state.left or self._context.silent)
+        is_member = not (self._state.left or self._context.standing.has_left)
         states: dict[MemberId, PeerState] = {}
         for id, row in rows.items():
             entry = None if row is None else ListEntry.from_stored(row, offset_s, stopped_at, now)
@@ -271,7 +271,7 @@ class MemberList:
                 self._saved[id] = summary
         self._unsaved = set()
         if rows or self._saved:
-            is_member = self._saved or not self._driver.engine.local.has_left  # a stored clock marks a former member
+            is_member = self._saved or not self._driver.engine.standing.has_left  # a stored clock marks a former member
             self._state.put_members(ClockReading.take(self._driver.now, self.gaps) if is_member else None, rows)
 
     # --- inputs ---------------------------------------------------------------------------------
@@ -289,7 +289,7 @@ class MemberList:
     def follow(self, changed: Iterable[MemberId] | None) -> list[MemberId]:
         """Catch up with the engine's list, and return the peers that have changed. None means that any may have."""
         ids = sorted(({*self._saved, *self.ids()} if changed is None else set(changed)) - {self._context.own_id})
-        if self._driver.engine.local.has_left and self._remembered:
+        if self._driver.engine.standing.has_left and self._remembered:
             for id in sorted(self._remembered):
                 self._forget(id)
             self._driver.perform([])

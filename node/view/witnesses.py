@@ -170,7 +170,7 @@ class Witnesses:
         ids = self._members.missed(with_awaited=self._names_awaited)
         published = self._own
         wanted = Missing.of(ids, is_unsure=self._is_unsure())
-        if wanted == published or self._driver.engine.local.has_left:
+        if wanted == published or self._driver.engine.standing.has_left:
             return
         has_new_name = not all(map(published.names, ids))
         only_shrinks = bool(ids) and not has_new_name and wanted.is_unsure == published.is_unsure

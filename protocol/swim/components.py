@@ -48,6 +48,7 @@ from shoal.protocol.swim.relay.tree import FactTree
 from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.seat_conflict import SeatConflict
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.standing import OwnStanding
 from shoal.protocol.swim.stop import StopSequence
 from shoal.protocol.swim.sync.join_check import JoinCheck
 from shoal.protocol.swim.sync.streams import Streams
@@ -119,6 +120,11 @@ class Components:
         """Returns the public key of any known peer, by ID."""
         self.admit_message: AdmitMessage = lambda _sender, _size: None
         """Decides whether a direct message is accepted, just before its `MessageReceived`. The driver sets it."""
+
+    @property
+    def standing(self) -> OwnStanding:
+        """Whether this node is a member, waits for a seat or has left."""
+        return self.context.standing
 
     @cached_property
     def unicast(self) -> Unicast:

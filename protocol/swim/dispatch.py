@@ -110,7 +110,7 @@ def _answer_ping(node: Components, now: float, sender: MemberId, ping: Ping) -> 
     context = node.context
     ack = Ack(ping.number, context.membership.hash.hint)
     member = context.membership.get(sender)
-    if context.silent:  # a peer that still pings has not received this node's leave
+    if context.standing.has_left:  # a peer that still pings has not received this node's leave
         own = context.membership.get(context.own_id)
         left = [] if own is None else [Claim(own.record)]
         revocation = context.membership.revocations.get(context.own_id)

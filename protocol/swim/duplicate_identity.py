@@ -101,7 +101,7 @@ class DuplicateCheck:
         port. If the two processes have already met, the greater one is admitted without a check.
         """
         member = self._context.membership.get(id)
-        if member is None or not member.is_live or self._context.silent or id == self._context.own_id:
+        if member is None or not member.is_live or self._context.standing.has_left or id == self._context.own_id:
             return False
         held = member.record
         if held.start == process.start or held.address == address:
@@ -212,7 +212,7 @@ class IdRefusal:
 
     def handle_timer(self, now: float) -> None:
         """Ping the next batch of members, or stop the process if none has responded."""
-        if self._context.answered_at >= self._refused_at or self._context.silent:
+        if self._context.answered_at >= self._refused_at or self._context.standing.has_left:
             self._unasked = []
         elif self._unasked:
             self._ask_next(now)
@@ -222,6 +222,6 @@ class IdRefusal:
     def _ask_next(self, now: float) -> None:
         wait_s = REFUSED_PAUSE * self._context.settings.probe_interval_s
         for _ in range(ASKED_AT_ONCE):
-            if self._unasked and not self._pinger.is_busy and not self._context.silent:
+            if self._unasked and not self._pinger.is_busy and not self._context.standing.has_left:
                 self._pinger.ask(now, self._unasked.pop(), wait_s, ignore_answer, introduce=True, times=ASKS)
         self._context.timers.arm(now + wait_s, Timer.ID_IN_USE)

@@ -117,7 +117,7 @@ class Heal:
     @property
     def _may_ping(self) -> bool:
         is_allowed = self._pings_left > 0 and self._in_flight_count < PINGS_AT_ONCE
-        return is_allowed and not self._pinger.is_busy and not self._context.silent
+        return is_allowed and not self._pinger.is_busy and not self._context.standing.has_left
 
     def _is_failed(self, id: MemberId) -> bool:
         member = self._context.membership.get(id)

@@ -70,7 +70,7 @@ class LeaveSequence:
     def begin(self, now: float, input: Input = Input.LEAVE, *, on_error: bool = False) -> None:
         """Apply an input that makes this node leave, and stop probing and gossiping. `LeaveEnded` follows."""
         context = self._context
-        had_left = context.silent
+        had_left = context.standing.has_left
         context.standing.apply(now, input)
         if had_left:
             if not self.under_way:

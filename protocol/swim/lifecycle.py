@@ -21,7 +21,7 @@ def start(node: Components, now: float, contacts: Sequence[Contact], initial: St
     if own is not None:  # from an earlier run; it may have a higher incarnation if the disk was lost
         node.local.answer_claim(now, Claim(own.record))
     context.standing.start(now, initial, was_member=bool(contacts) or node.membership.live_count > 1)
-    if context.silent:
+    if context.standing.has_left:
         node.local.publish_standing(now)
         context.timers.disarm(Timer.GOSSIP)
         node.leave_sequence.drop_others(now)
@@ -31,14 +31,14 @@ def start(node: Components, now: float, contacts: Sequence[Contact], initial: St
         node.anti_entropy.arm_slow_sync(now)
     node.reconnector.restore(now, contacts)
     node.keys.restore(contacts)
-    if contacts and not (context.silent or context.standing.is_waiting):
+    if contacts and not (context.standing.has_left or context.standing.is_waiting):
         node.local.greet_contacts()
         node.reconnector.seek(now)
 
 
 def rejoin(node: Components, now: float) -> None:
     """Become alive again after a leave, and contact the peers in the address book. Other nodes do nothing."""
-    had_left = node.context.silent
+    had_left = node.context.standing.has_left
     if not node.context.standing.apply(now, Input.JOIN):
         return
     if had_left:
@@ -71,6 +71,6 @@ def finish_join(node: Components, now: float) -> None:
     if node.streams.is_joining:
         return
     revocation = node.membership.revocations.get(node.context.own_id)
-    if revocation is not None and revocation.revoked and not node.local.has_left:  # it was invited by mistake
+    if revocation is not None and revocation.revoked and not node.standing.has_left:  # it was invited by mistake
         node.leave_sequence.handle_revoked(now, node.context.own_id)
     node.seat_conflict.end_join(now)

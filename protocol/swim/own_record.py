@@ -143,11 +143,6 @@ class OwnRecord:
             self.record = counted.record  # share the object
 
     @property
-    def has_left(self) -> bool:
-        """Whether this node has left, as its records say."""
-        return self._context.standing.has_left
-
-    @property
     def process(self) -> Process:
         """This run of the node."""
         return Process(self._begun, self.profile.start)
@@ -172,7 +167,7 @@ class OwnRecord:
         Raises:
             InvalidRequest: as `update`, or a member that runs an older release would not see a tag.
         """
-        _, large_tags = self._compose(profile, self.incarnation + 1, has_left=self.has_left)
+        _, large_tags = self._compose(profile, self.incarnation + 1, has_left=self._context.standing.has_left)
         for key, value in large_tags.items():
             if self.large_tags.get(key) != value:
                 problem = (
@@ -227,7 +222,9 @@ class OwnRecord:
         back_by = self._context.timers.deadline(Timer.STOP)
         grace_s = 0 if back_by is None else max(0, round(back_by - now))
         signed = replace(profile, capabilities=profile.capabilities | IS_LAGGING) if is_lagging else profile
-        record, large_tags = self._compose(signed, incarnation, has_left=self.has_left, stop_grace_s=grace_s)
+        record, large_tags = self._compose(
+            signed, incarnation, has_left=self._context.standing.has_left, stop_grace_s=grace_s
+        )
         if large_tags or self.large_tags:
             self.publish_tags(now, encode_tags(profile.tags) if large_tags else None)
         self.large_tags = large_tags
@@ -331,7 +328,7 @@ class OwnRecord:
             return self._answer_record(now, statement)
         if isinstance(statement, OTHER_STATEMENTS):  # no accusation
             return False
-        if statement.incarnation != self.incarnation or self.has_left or not self._refute(now):
+        if statement.incarnation != self.incarnation or self._context.standing.has_left or not self._refute(now):
             return False
         if isinstance(statement, Accusation) and self._doubts.take(now):
             self._context.awareness.apply_delta(1)  # a probe of this node failed; an eviction does not imply that
@@ -339,7 +336,7 @@ class OwnRecord:
 
     def answer_forgotten(self, now: float, notice: Forgotten) -> bool:
         """Refute an incarnation at which a peer has reaped or pruned this node. Return whether it was refuted."""
-        if notice.incarnation != self.incarnation or self.has_left:
+        if notice.incarnation != self.incarnation or self._context.standing.has_left:
             return False
         return self._refute(now)
 
@@ -349,13 +346,13 @@ class OwnRecord:
         The peer no longer has the record to prove it, so the step is limited in size and rate.
         """
         is_plausible = self.incarnation < incarnation <= self.incarnation + FORGOTTEN_AHEAD_MAX
-        if is_plausible and not self.has_left and self._proofs.take(now):
+        if is_plausible and not self._context.standing.has_left and self._proofs.take(now):
             self._context.emit(StartRaised(incarnation + 1))
             self._publish(now, self.profile, incarnation + 1)
 
     def answer_record_req(self, now: float, incarnation: int) -> None:
         """Publish a fresh record to prove liveness to a member that can only reach this node through relays."""
-        if incarnation == self.incarnation and not self.has_left and self._proofs.take(now):
+        if incarnation == self.incarnation and not self._context.standing.has_left and self._proofs.take(now):
             self._publish(now, self.profile, self.incarnation + 1)
 
     def _answer_record(self, now: float, record: Record) -> bool:
@@ -393,7 +390,7 @@ class OwnRecord:
         An older process is named in this node's next record, which tells it to exit. Returns False if the report is
         about this very process, or this node has left.
         """
-        if twin.start == self.profile.start or self.has_left:
+        if twin.start == self.profile.start or self._context.standing.has_left:
             return False
         if twin.start != self._twin and self._duplicate_reports.take(now):
             self._context.emit(DuplicateFound(address))
@@ -404,7 +401,7 @@ class OwnRecord:
 
     def handle_timer(self, now: float) -> None:
         """Make a refutation that the rate limit postponed, unless the incarnation has increased since."""
-        if self._accused_incarnation == self.incarnation and not self.has_left:
+        if self._accused_incarnation == self.incarnation and not self._context.standing.has_left:
             self._refute(now)
 
     def repeat_refutation(self, now: float) -> None:
@@ -414,7 +411,7 @@ class OwnRecord:
         because members do not probe a member that lags. Call this only for a received datagram, so that
         the records stop when the process hangs or can no longer be reached.
         """
-        if now >= self._repeat_at and not self.has_left:
+        if now >= self._repeat_at and not self._context.standing.has_left:
             self._publish_refutation(now, is_lagging=True)
 
     def expect_accusation(self, now: float) -> None:

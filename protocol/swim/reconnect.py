@@ -193,7 +193,7 @@ class Reconnector:
 
     @property
     def _is_seeking(self) -> bool:
-        return not (self._context.silent or self._context.standing.is_waiting)
+        return not (self._context.standing.has_left or self._context.standing.is_waiting)
 
     def is_reused(self, address: Address) -> bool:
         """Return whether an address belongs to this node, or to a live member that has responded there."""

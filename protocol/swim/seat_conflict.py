@@ -51,7 +51,7 @@ class SeatConflict:
         """Return the messages and claims that tell a member that it has lost its seat. They are empty if it has not."""
         membership = self._context.membership
         admission = membership.admission
-        if not admission.excess or self._streams.is_joining or self._context.silent:
+        if not admission.excess or self._streams.is_joining or self._context.standing.has_left:
             return NOTHING
         if self._context.standing.is_on_probation(now) and id < self._context.own_id:
             return NOTHING

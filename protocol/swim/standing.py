@@ -115,7 +115,7 @@ class OwnStanding:
 
     @property
     def has_left(self) -> bool:
-        """Whether this node has left."""
+        """Whether this node has left, and therefore neither probes nor gossips."""
         return self._entered is LEFT or self._entered is EXITING
 
     @property

@@ -49,7 +49,7 @@ class StopSequence:
         if not 0 <= grace_s <= STOP_GRACE_MAX_S:
             raise InvalidRequest(f"the stop grace period must be 0 to {STOP_GRACE_MAX_S} seconds, not {grace_s:g}")
         targets: set[MemberId] = set()
-        if grace_s and not self._local.has_left:
+        if grace_s and not self._context.standing.has_left:
             context.timers.arm(now + ceil(max(grace_s, restart_grace_s(context.settings))), Timer.STOP)
             self.republish(now)
             targets.update(membership.sample_live(context.rng, STOP_FANOUT, frozenset((context.own_id,))))
@@ -64,7 +64,7 @@ class StopSequence:
 
     def republish(self, now: float) -> None:
         """Publish a record with what is left of the grace period. When `Timer.STOP` fires, that is nothing."""
-        if not self._local.has_left:
+        if not self._context.standing.has_left:
             self._local.update(now, self._local.profile)
 
     def _send(self, id: MemberId, pings_left: int, now: float, answered: bool) -> None:

@@ -126,11 +126,14 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
 
     async def __anext__(self) -> list[Instance]:
         catalog = self._facade.catalog
+        instances: list[Instance]
         while True:
             await catalog.wait_any(self._watches, self._index)
             index = max(map(catalog.index, self._watches))  # the catalog may change during the lookup
             try:
-                instances = await look_up(self._facade, self._lookup)
+                await catalog.sync.require_readable()
+                # Not `look_up`, whose wait for a peer's facts would hold back a change that arrives meanwhile.
+                instances = await run_job(partial(_find, self._facade), self._lookup)
             except CatalogUnavailable:
                 if not catalog.sync.is_readable:
                     raise StopAsyncIteration from None

@@ -62,7 +62,7 @@ class Impact:
 
     def is_healthy(self, node: Node) -> bool:
         """Return whether a node is running and has not attacked, crashed or left since the attack began."""
-        return node.running and node.index not in self._departed and not node.engine.local.has_left
+        return node.running and node.index not in self._departed and not node.engine.standing.has_left
 
     # --- watching -------------------------------------------------------------------------------
 

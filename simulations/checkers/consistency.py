@@ -128,7 +128,7 @@ class PartsAgree(Checker):
                 continue
             if status is not Status.SUSPECT:
                 gone.add(member.id)
-            elif not node.engine.local.has_left and member.since > left_at:
+            elif not node.engine.standing.has_left and member.since > left_at:
                 suspects.add(member.id)
         armed = context.timers._armed
         judged = {MemberId(about) for timer, about in armed if timer is Timer.SUSPICION and isinstance(about, bytes)}

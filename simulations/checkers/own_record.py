@@ -49,7 +49,7 @@ class OwnStatus(Checker):
 
     def _check(self, at: float, node: Node) -> None:
         local, member = node.engine.local, node.engine.membership.get(node.id)
-        expected = Status.LEFT if local.has_left else Status.ALIVE
+        expected = Status.LEFT if node.engine.standing.has_left else Status.ALIVE
         if member is None:
             self.violate(at, node, "is missing from its own member list")
         elif member.status is not expected:

@@ -36,7 +36,7 @@ class SilentAfterLeave(Checker):
     def _compare(self, step: Step) -> None:
         node = step.node
         key = (node.index, node.life)
-        if not node.engine.local.has_left:
+        if not node.engine.standing.has_left:
             if self._left and self._left.pop(key, ()) and step.kind in UNASKED and not self._is_asked(step):
                 self.violate(step.at, node, "rejoined after leaving without being asked to")
             return
@@ -69,7 +69,7 @@ class SilentAfterLeave(Checker):
 
     def see_change(self, step: Step, change: Change) -> None:
         """Report accusations by a node that left."""
-        if step.node.engine.local.has_left and signs_accusation(step, change):
+        if step.node.engine.standing.has_left and signs_accusation(step, change):
             self.violate(step.at, step.node, f"accused {change.name} after leaving")
 
 

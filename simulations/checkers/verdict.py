@@ -272,7 +272,7 @@ class StalledJudge(Checker):
             self.violate(step.at, node, text)
 
     def _is_well(self, subject: Node, since: float) -> bool:
-        if not subject.running or subject.engine.local.has_left or self.is_excused(subject.id):
+        if not subject.running or subject.engine.standing.has_left or self.is_excused(subject.id):
             return False
         if self.world.revocations.get(subject.id) is not None:  # its messages were dropped while it was revoked
             return False

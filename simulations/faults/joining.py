@@ -69,13 +69,13 @@ class _Joining(Attempts):
         local = node.engine.local
         self._seed, self._stays = seed, stays
         self._refused_at: float | None = None
-        self._left_at = local.incarnation if local.has_left else -1
+        self._left_at = local.incarnation if node.engine.standing.has_left else -1
 
     @property
     def is_over(self) -> bool:
         """Whether the process has ended, or left after it was asked to join."""
-        local = self.node.engine.local
-        return super().is_over or (local.has_left and local.incarnation != self._left_at)
+        engine = self.node.engine
+        return super().is_over or (engine.standing.has_left and engine.local.incarnation != self._left_at)
 
     def dial(self) -> int:
         return self.world.join(self.node, self._seed)

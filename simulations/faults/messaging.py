@@ -28,7 +28,7 @@ class Fire(NodeFault, frozen=True):
     def _fire(self, world: World, node: Node, life: int, count: int, ends_at: float) -> None:
         if not node.running or node.life != life or world.now > ends_at:
             return
-        if node.engine.local.has_left:  # the engine would reject the events
+        if node.engine.standing.has_left:  # the engine would reject the events
             return
         wait_s = RETRY_S
         try:

@@ -132,14 +132,14 @@ class Leave(NodeFault, frozen=True):
 
     def apply_to(self, world: World, node: Node) -> None:
         """Leave if running. The process exits when the leave completes, within 5 s."""
-        if not node.running or node.engine.local.has_left:
+        if not node.running or node.engine.standing.has_left:
             return
         world.leave(node)
         if not self.stays:
             self._end(world, node, node.life, world.now + LEAVE_LONGEST_S)
 
     def _end(self, world: World, node: Node, life: int, ends_at: float) -> None:
-        if node.life != life or not node.engine.local.has_left:  # it restarted or rejoined
+        if node.life != life or not node.engine.standing.has_left:  # it restarted or rejoined
             return
         if node.leave_ended or world.now >= ends_at:
             world.crash(node)
@@ -163,7 +163,7 @@ class Join(NodeFault, frozen=True):
 
     def apply_to(self, world: World, node: Node) -> None:
         if node.running:
-            keep_joining(world, node, self.seed, stays=node.engine.local.has_left)
+            keep_joining(world, node, self.seed, stays=node.engine.standing.has_left)
 
     def text(self) -> str:
         return f"n{self.node} joins through n{self.seed}"

@@ -59,4 +59,4 @@ def _introduce(machine: Machine, records: list[Record], facts: list[Fact]) -> No
     for record in records:
         engine.gossip.queue.forget(record)  # everyone has it
     node.driver.perform(engine.context.drain())
-    node.completeness.handle_synced(peers[0].id)
+    node.peer_feed.handle_synced(peers[0].id)

@@ -58,7 +58,7 @@ def _can_agree(node: Node, target: Node) -> bool:
     return (
         target.running
         and held.hash.hint == theirs.hash.hint
-        and not (other.context.silent or other.context.awareness.score or theirs.admission.excess)
+        and not (other.context.standing.has_left or other.context.awareness.score or theirs.admission.excess)
         and not (own.gossip.has_broadcasts or other.gossip.has_broadcasts)
         and theirs.is_live(node.id)
     )

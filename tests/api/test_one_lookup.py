@@ -233,7 +233,7 @@ async def test_lookup_waits_for_the_facts_of_a_neighbor_that_has_returned(interf
         await trio.sleep(0.5)
         if brings_instance:
             await catalog.offer("n2", "10.0.0.1")
-        catalog.node.catalog.sync.handle_synced(identity(2).id)
+        catalog.node.node.peer_feed.handle_synced(identity(2).id)
 
     began = trio.current_time()
     async with trio.open_nursery() as nursery:

@@ -23,15 +23,15 @@ def lose(view: MemoryNode, *numbers: int, has_exited: bool = False) -> None:
 def regain(view: MemoryNode, number: int) -> None:
     """Let a member refute its failure and complete a sync."""
     view.set_status(number, Status.ALIVE)
-    view.catalog.sync.handle_synced(identity(number).id)
+    view.node.peer_feed.handle_synced(identity(number).id)
 
 
 def wait(view, seconds, *in_sync_with):
     """Let time pass, and then let some members report the same view."""
     view._tick(seconds)
-    view.node.completeness.advance()
+    view.node.peer_feed.advance()
     for number in in_sync_with:
-        view.catalog.sync.handle_synced(identity(number).id)
+        view.node.peer_feed.handle_synced(identity(number).id)
 
 
 async def restart(view, down_s=3_600):

@@ -132,7 +132,7 @@ def test_catalog_shows_what_the_engine_holds(monkeypatch: pytest.MonkeyPatch, se
         if rng.random() < 0.5:
             node.settle()
             _check_against_engine(node)
-        if node.engine.local.has_left:
+        if node.engine.standing.has_left:
             node.perform(node.engine.join(node.now, HOME)[1])
 
 

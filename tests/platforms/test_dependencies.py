@@ -39,10 +39,10 @@ def imported_packages(folder):
     [
         ("protocol", ()),
         ("node", ("matches", "discover")),
-        ("shoal", ("fastapi",)),
+        ("shoal", ("fastapi", "httpx", "httpx2")),
         ("api", ("matches",)),
         ("simulations", ("simulations", "dask")),
-        ("benchmarks", ("simulations",)),
+        ("benchmarks", ("simulations", "fastapi", "httpx")),
     ],
 )
 def test_imports_are_declared(folder, extras):

@@ -41,7 +41,7 @@ CORE_TASKS = {
     "DatagramSocket.receive_forever",
     "Driver.run_timer",
     "StreamServer.run",
-    "Completeness.run",
+    "PeerFeed.run",
     # The node's own health.
     "ServicePublisher.run",
     "ServiceRegistry._expire_ttls",
@@ -67,7 +67,7 @@ CORE_SUBSCRIBERS = {
     # They carry out the engine's effects, or feed its tables.
     "shoal.node.transport.driver",
     "shoal.node.transport.tcp",
-    "shoal.node.view.completeness",
+    "shoal.node.view.peer_feed",
     "shoal.node.view.member_list",
     # They store its state, or end the node's membership.
     "shoal.node.components",

@@ -102,7 +102,7 @@ def test_views_converge_after_random_faults(seed: int) -> None:
             if node.life != life or len(node.engine.membership) == 1 < listed:  # it left, and forgot the others
                 starts[node.index].append(world.now)
             if node.running:
-                expected = Status.LEFT if node.engine.local.has_left else Status.ALIVE
+                expected = Status.LEFT if node.engine.standing.has_left else Status.ALIVE
                 assert node.engine.own_member.status is expected
                 assert len(node.engine.membership) <= len(nodes)
     world.network.heal()
@@ -113,7 +113,9 @@ def test_views_converge_after_random_faults(seed: int) -> None:
             starts[node.index].append(world.now)
             world.restart(node)
     for node in nodes:
-        if node.engine.local.has_left or len(node.engine.membership) == 1:  # a start after a leave contacts no member
+        if (
+            node.engine.standing.has_left or len(node.engine.membership) == 1
+        ):  # a start after a leave contacts no member
             world.join(node, nodes[0] if node is not nodes[0] else nodes[1])
             world.run(1.0)
     assert world.run_until(lambda: all_alive(nodes), 90.0) is not None, f"seed {seed}"

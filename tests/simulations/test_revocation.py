@@ -40,7 +40,7 @@ def is_out(nodes: list[Node], subject: Node) -> bool:
 
 def is_expelled(node: Node) -> bool:
     """Return whether a node stopped because it was revoked."""
-    return node.engine.local.has_left and any(isinstance(refusal, Expelled) for refusal in node.refusals)
+    return node.engine.standing.has_left and any(isinstance(refusal, Expelled) for refusal in node.refusals)
 
 
 # --- out ----------------------------------------------------------------------------------------
@@ -76,7 +76,7 @@ def test_revocation_survives_a_full_cluster_restart() -> None:
     for node in nodes:
         world.restart(node)
     assert world.run_until(lambda: is_out(others, subject), 20.0) is not None
-    assert subject.engine.local.has_left
+    assert subject.engine.standing.has_left
     assert subject.engine.membership.live_count == 0
 
 
@@ -109,7 +109,7 @@ def test_revoked_member_whose_join_is_refused_stays_silent() -> None:
     world.run(10.0)
     assert subject.joins[-1].peer is None
     assert is_out(nodes[:4], subject)
-    assert subject.engine.local.has_left
+    assert subject.engine.standing.has_left
 
 
 def test_revoked_member_that_was_dead_already_stays_revoked() -> None:
@@ -154,7 +154,7 @@ def test_member_revoked_at_any_point_of_its_join_stays_revoked(after_s: float) -
     assert world.run_until(lambda: is_out(nodes, subject), 10.0) is not None
     world.run(30.0)
     assert is_out(nodes, subject)
-    assert subject.engine.membership.live_count <= 1 or subject.engine.local.has_left
+    assert subject.engine.membership.live_count <= 1 or subject.engine.standing.has_left
 
 
 @pytest.mark.slow
@@ -362,7 +362,7 @@ def test_invitation_of_a_revoked_member_is_refused() -> None:
     world.run(3.0)
     assert nodes[1].joins[-1].refusal is Refusal.REVOKED
     assert is_out(others, subject)
-    assert subject.engine.local.has_left
+    assert subject.engine.standing.has_left
 
 
 @pytest.mark.slow

@@ -188,7 +188,7 @@ class DatagramCheck:
 
     def _may_check(self, id: MemberId) -> bool:
         context = self._context
-        return id != context.own_id and not context.silent and context.membership.is_live(id)
+        return id != context.own_id and not context.standing.has_left and context.membership.is_live(id)
 
     def _distrust(self, now: float, id: MemberId) -> None:
         was_distrusted = self.is_distrusted(now, id)
@@ -294,7 +294,7 @@ class DatagramCheck:
             else:
                 self._end_round(at, check)
 
-        if self._pinger.is_busy or self._context.silent:
+        if self._pinger.is_busy or self._context.standing.has_left:
             del self._underway[check.id]
             return
         check.round_count += 1

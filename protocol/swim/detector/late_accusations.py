@@ -109,7 +109,7 @@ class LateAccusations:
         on_silence = self._checks.pop(id)
         late = next(filter(self._is_unrefuted, self._deferred.get(id, ())), None)
         claims = (Claim(late, self._deferred[id][late]),) if late else self._gossip.accusations_against(now, id)
-        if not claims or context.silent or not context.membership.is_live(id):
+        if not claims or context.standing.has_left or not context.membership.is_live(id):
             return False
 
         def done(at: float, answered: bool) -> None:

@@ -81,7 +81,7 @@ class NeighborCheck:
 
     def _may_ping(self, key: MemberId | str) -> bool:
         has_capacity = len(self._in_flight) < CHECKS_MAX and not self._pinger.is_busy
-        return has_capacity and key not in self._in_flight and not self._context.silent
+        return has_capacity and key not in self._in_flight and not self._context.standing.has_left
 
     def _ping(self, now: float, key: MemberId | str, id: MemberId, end: Callable[[], None]) -> None:
         def done(_at: float, _answered: bool) -> None:

@@ -232,7 +232,7 @@ class Pinger:
     def relay_record_req(self, now: float, origin: MemberId, request: RecordReq) -> None:
         """Forward a record request to its target, or answer it if a newer record is already known."""
         member = self._context.membership.get(request.target)
-        if member is None or self._context.silent or not self._askers.take(now, origin):
+        if member is None or self._context.standing.has_left or not self._askers.take(now, origin):
             return
         if member.record.incarnation > request.incarnation:
             self._gossip.send(now, origin, (), member.claims(now), piggyback=False)

@@ -68,7 +68,7 @@ class PlannedRestarts:
         """Stop waiting for a member, and probe it. In a large cluster, only a sample of the observers do."""
         context = self._context
         member = self._context.membership.get(id)
-        if member is None or not member.record.stop_grace_s or context.silent:
+        if member is None or not member.record.stop_grace_s or context.standing.has_left:
             return
         if id in context.membership.restarting and member.entry.eviction is None:
             context.record_evidence(now, member, "overdue")

@@ -63,7 +63,7 @@ class RelayedAckCheck:
             member = context.membership.get(id)
             if self._in_flight.get(id) is not probe:
                 return
-            if answered or self._pinger.is_busy or context.silent or member is None or not member.is_live:
+            if answered or self._pinger.is_busy or context.standing.has_left or member is None or not member.is_live:
                 self.end(id)
             elif member.incarnation != probe.incarnation:
                 context.trace("probe", id, result="confirmed by a new record")

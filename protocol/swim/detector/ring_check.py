@@ -81,7 +81,7 @@ class RingCheck:
     def _step(self, now: float, successors: Iterator[MemberId], acks_left: int) -> None:
         context = self._context
         id = next(successors, None)
-        if id is None or context.silent or self._pinger.is_busy:
+        if id is None or context.standing.has_left or self._pinger.is_busy:
             return
 
         def done(at: float, answered: bool) -> None:

@@ -63,7 +63,7 @@ class KeyRepair:
             if check is None and newest_key_id == keys.newest_key_id and not is_sampled:
                 return
             check = _Check(newest_key_id)
-        if check.due_at == inf or context.silent or not context.membership.is_live(sender):
+        if check.due_at == inf or context.standing.has_left or not context.membership.is_live(sender):
             return
         kinds = set(map(type, messages))
         if KeysShown in kinds and now - check.asked_at <= ANSWER_LONGEST_S:

@@ -78,7 +78,7 @@ class EventLog:
 
     def record_handshake(self, now: float) -> None:
         """Date a newcomer's membership from the handshake that precedes it, so that it misses no later event."""
-        if not self._is_returning and not self._context.silent and len(self._context.membership) == 1:
+        if not self._is_returning and not self._context.standing.has_left and len(self._context.membership) == 1:
             self.record_join(now)
 
     def handle_removed(self, now: float, id: MemberId) -> None:
@@ -96,7 +96,7 @@ class EventLog:
 
     def handle(self, now: float, peer: MemberId, message: SegmentMessage) -> None:
         """Handle a message from an authenticated peer."""
-        if self._context.silent or not self._local.record.capabilities & CAN_EVENTS:
+        if self._context.standing.has_left or not self._local.record.capabilities & CAN_EVENTS:
             return
         match message:
             case SegmentPush():
@@ -191,7 +191,7 @@ class EventLog:
         """Send the hash to a random peer."""
         context = self._context
         ring = self._peers.ring
-        if context.silent or not ring:
+        if context.standing.has_left or not ring:
             return
         self._peers.send(now, context.rng.choice(ring), LogHash(self.window.hash))
         self._rounds_left -= 1

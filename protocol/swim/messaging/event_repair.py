@@ -136,7 +136,7 @@ class EventRepair:
 
     def handle_timer(self, now: float) -> None:
         """Run a round of requests."""
-        if self._context.silent:
+        if self._context.standing.has_left:
             self._gaps.clear()
         budget = ROUND_SEGMENTS_MAX
         for log, known in list(self._gaps.items()):

@@ -79,7 +79,7 @@ class EventWriter:
     def fire(self, now: float, name: str, payload: bytes, filter: EventFilter, *, coalesce: bool) -> UserEvent:
         """Queue an event, and send it if the rate limit allows. See `Engine.fire_event`."""
         context = self._context
-        if self._local.has_left:
+        if self._context.standing.has_left:
             raise InvalidRequest("this node has left the cluster: join before firing an event")
         ltime = min(self._reader.ltime + 1, U63_MAX)
         try:

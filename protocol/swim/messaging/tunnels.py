@@ -115,7 +115,7 @@ class Tunnels:
     def _dial(self, now: float, to: MemberId) -> _Tunnel | None:
         context = self._context
         address = context.address(to)
-        if context.silent or address is None or not context.is_capable(to, STREAM_PACKETS):
+        if context.standing.has_left or address is None or not context.is_capable(to, STREAM_PACKETS):
             return None
         dialed = [one for one in self._streams.values() if one.address is not None]
         evicted = min(dialed, key=_evictable_at) if len(dialed) >= TUNNELS_MAX else None

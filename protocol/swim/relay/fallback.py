@@ -121,7 +121,7 @@ class Fallback:
     def _can_help(self, owner: Member) -> bool:
         """Return whether contacting an owner can improve the copy of its facts."""
         facts = self._context.membership.facts
-        if not owner.is_live or self._context.silent:
+        if not owner.is_live or self._context.standing.has_left:
             return False
         # A full store has no capacity for more, but may list deleted values that no sync will show to their owner.
         return not facts.is_full or bool(_leftovers(owner, facts.overflow.of(owner.id).values()))
@@ -143,7 +143,12 @@ class Fallback:
         """Ask that peer, and a sample of the members whose facts are known to be incomplete."""
         context = self._context
         membership = context.membership
-        if context.silent or membership.facts.is_full or not membership.is_live(peer) or not self._rounds.take(now):
+        if (
+            context.standing.has_left
+            or membership.facts.is_full
+            or not membership.is_live(peer)
+            or not self._rounds.take(now)
+        ):
             return
         others = (one for one in membership if one.is_live and one.id != context.own_id)
         capable = (one for one in others if one.record.capabilities & RELAYS_FACTS)

@@ -18,7 +18,7 @@ def send_to_older(context: Context, gossip: Gossiper, now: float, peer: MemberId
     capacity = gossip.room(peer, False) - PACKET_OVERHEAD
     facts = dict.fromkeys(parcel.fact for parcel in parcels if parcel.fact.owner != peer)
     queue = deque(to_parcels(facts, whole_size_max=capacity - CLAIM_OVERHEAD))
-    if not queue or context.silent or peer == context.own_id:
+    if not queue or context.standing.has_left or peer == context.own_id:
         return
     for _ in range(DATAGRAMS_MAX if gossip.is_proven(peer) else 0):
         load = pop_load(context, now, queue, capacity)

@@ -168,7 +168,11 @@ class AntiEntropy:
     def arm_slow_sync(self, now: float) -> None:
         """Schedule the next periodic sync, with jitter, if there is a member to sync with."""
         context = self._context
-        if context.silent or context.timers.deadline(Timer.SYNC) is not None or context.membership.live_count <= 1:
+        if (
+            context.standing.has_left
+            or context.timers.deadline(Timer.SYNC) is not None
+            or context.membership.live_count <= 1
+        ):
             return
         period_s = sync_period_s(context.settings.sync_interval_s, context.membership.live_count)
         context.timers.arm(now + period_s * (0.5 + context.rng.random()), Timer.SYNC)

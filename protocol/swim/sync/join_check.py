@@ -73,7 +73,7 @@ class JoinCheck:
         context = self._context
         admitting_purpose = Purpose.INVITE if dialled else Purpose.JOIN
         lets_in = candidate.purpose is admitting_purpose
-        has_left = context.silent
+        has_left = context.standing.has_left
         refusal = context.membership.check_peer(now, candidate.id, candidate.license_id, lets_in=lets_in)
 
         needs_seat = False
@@ -213,7 +213,7 @@ class JoinCheck:
             if answered:
                 context.emit(StreamVerdict(stream, Refusal.NAME_IN_USE))
                 return
-            if context.silent:  # this node left in the meantime, and must not accuse anyone
+            if context.standing.has_left:  # this node left in the meantime, and must not accuse anyone
                 context.emit(StreamVerdict(stream, Refusal.LEFT))
                 return
             held = context.membership.get(holder.id)

@@ -245,7 +245,7 @@ class PushPullSync:
         """Request the entries that only the peer has, or queue tombstones for them."""
         context = self._context
         for key, theirs in listed.items():
-            if context.silent and theirs.topic is not Topic.REVOCATION:  # a node that left tracks no members
+            if context.standing.has_left and theirs.topic is not Topic.REVOCATION:  # a node that left tracks no members
                 continue
             gone = self._gone(theirs.id, theirs.version) if theirs.topic is Topic.MEMBER else None
             if gone is not None:

@@ -43,7 +43,7 @@ class SyncScheduler:
         """Start the pending syncs that the limits allow, and try the others again after a gossip interval."""
         context = self._context
         for peer, reason in list(self.pending.items()):
-            if context.silent or not context.membership.is_live(peer):
+            if context.standing.has_left or not context.membership.is_live(peer):
                 del self.pending[peer]
             else:
                 self._try_begin(now, peer, reason)
@@ -53,7 +53,7 @@ class SyncScheduler:
     def _try_begin(self, now: float, peer: MemberId, reason: SyncReason, pair: Pair | None = None) -> None:
         context = self._context
         address = context.address(peer)
-        if context.silent or address is None or not self.limiter.may_begin(now, peer, POLICIES[reason]):
+        if context.standing.has_left or address is None or not self.limiter.may_begin(now, peer, POLICIES[reason]):
             return
         self.pending.pop(peer, None)  # any sync serves an earlier request
         self.limiter.begin(self._dial(peer, address), OwnSync(peer, reason, pair, now))

@@ -125,7 +125,7 @@ def _judge_out(run: Run, subject: Node, is_modified: bool) -> Iterator[str]:
         if not observer.engine.membership.revocations.is_revoked(subject.id):
             yield f"{observer.name} does not know that {subject.name} is revoked"
     knows = subject.engine.membership.revocations.is_revoked(subject.id)
-    if knows and subject.running and not is_modified and not subject.engine.local.has_left:
+    if knows and subject.running and not is_modified and not subject.engine.standing.has_left:
         yield f"{subject.name} knows that it is revoked, but still acts as a member"
 
 

@@ -124,12 +124,12 @@ async def test_partial_view_rules_no_target_out(client, monkeypatch):
         assert await client.lookup("db.corp.test") == "SERVFAIL"
         client.add("a", "10.0.0.1")
         assert await client.lookup("db.corp.test") == ["10.0.0.1", WEB]
-    sync.start(FirstSync.JOINING)
+    client.node.node.peer_feed.start(FirstSync.JOINING)
     assert await client.lookup("db.corp.test") == "SERVFAIL"
 
 
 async def test_target_waits_for_the_catalog_after_a_restart(nursery, client, upstream, mock_clock):
-    client.node.catalog.sync.start(FirstSync.JOINING)
+    client.node.node.peer_feed.start(FirstSync.JOINING)
     client.responder = HoldingResponder(client.node, read_options(client.node.config))
     await nursery.start(client.responder.run)
     results = []

@@ -266,7 +266,7 @@ async def test_outside_reverse_names_do_not_depend_on_the_cluster(client, upstre
         patch.setattr(type(sync), "cut_off_reason", property(lambda _: "no peer responds"), raising=False)
         assert await client.lookup("none.service.consul") == "SERVFAIL"
         assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
-    sync.start(FirstSync.JOINING)
+    client.node.node.peer_feed.start(FirstSync.JOINING)
     assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
 
 

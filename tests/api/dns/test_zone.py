@@ -102,7 +102,7 @@ async def test_cached_answers_follow_the_catalog():
 async def test_servfail_until_the_catalog_has_synced():
     client = Client()
     assert await client.lookup("n1.node.consul") == ["127.0.0.1"]
-    client.node.catalog.sync.start(FirstSync.JOINING)
+    client.node.node.peer_feed.start(FirstSync.JOINING)
     assert await client.lookup("n1.node.consul") == await client.lookup("db.service.consul") == "SERVFAIL"
 
 

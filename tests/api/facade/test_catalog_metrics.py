@@ -91,7 +91,7 @@ async def test_observer_in_doubt_exports_nothing(state):
     if state == "cut off":
         lose(view, 2, 3)
     elif state == "starting":
-        view.catalog.sync.start(FirstSync.JOINING)
+        view.node.peer_feed.start(FirstSync.JOINING)
     else:
         view.set_status(1, Status.LEFT)
     assert await counts(view) == {}

@@ -162,14 +162,14 @@ async def test_earlier_exit_does_not_explain_a_later_failure(view):
 
 async def test_node_that_has_not_synced_does_not_vouch_for_the_cluster():
     view = MemoryNode(1)
-    view.catalog.sync.start(FirstSync.JOINING)
+    view.node.peer_feed.start(FirstSync.JOINING)
     assert await findings(view) == [("not-synced", "warning", "n1")]
 
 
 @pytest.mark.slow
 async def test_incomplete_view_of_another_member_is_reported(view):
     other = MemoryNode(1)
-    other.catalog.sync.start(FirstSync.JOINING)
+    other.node.peer_feed.start(FirstSync.JOINING)
     other.add_member(2)
     other.ask(2, QUERY_NAME)
     view.remote_responders[2] = reporting(problems=decode_report(other.responses[0][1]).problems)

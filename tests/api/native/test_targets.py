@@ -155,12 +155,12 @@ async def test_bad_requests(query):
 
 async def test_an_unsynced_node_returns_an_error(autojump_clock):
     view = offering_cluster()
-    view.catalog.sync.start(FirstSync.JOINING)
+    view.node.peer_feed.start(FirstSync.JOINING)
     for _ in ("waiting", "serving its local view"):
         for query in ("", "?service=shoal"):
             assert (await fetch(view, "GET", PATH + query)).status == 503
         wait(view, GIVE_UP_S)
-    view.catalog.sync.handle_synced(identity(2).id)
+    view.node.peer_feed.handle_synced(identity(2).id)
     wait(view, GIVE_UP_S)
     assert len(await addresses(view)) == 2
 

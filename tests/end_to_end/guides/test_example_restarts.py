@@ -15,7 +15,7 @@ import pytest
 
 from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.processes.port_block import free_port
-from tests.end_to_end.guides.test_examples import EXAMPLES, ask, running_example
+from tests.end_to_end.guides.examples import EXAMPLES, ask, running_example
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end

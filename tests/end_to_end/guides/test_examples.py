@@ -1,15 +1,12 @@
 """The programs in examples/, under the servers that they are for."""
 
-import os
 import re
 import signal
-import subprocess
 import sys
 from collections.abc import Collection, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -17,12 +14,10 @@ from shoal import Config, Status, blocking
 from shoal.node.storage.key_file import write_key_file
 from shoal.ring import Ring
 from shoal.simulations.processes.port_block import free_port
-from tests.support import ROOT
-from tests.support.http import Reply, request
+from tests.end_to_end.guides.examples import EXAMPLES, ask, ask_following, running_example
 from tests.support.polling import wait_until
-from tests.support.programs import run, running
+from tests.support.programs import run
 
-EXAMPLES = ROOT / "examples"
 WORKERS = 4
 
 pytestmark = pytest.mark.end_to_end
@@ -35,40 +30,6 @@ def seed(tmp_path: Path) -> Iterator[blocking.Cluster]:
     config = Config.lan(name="seed", bind="127.0.0.1:0", data_dir=tmp_path / "seed", key_file=tmp_path / "cluster.key")
     with blocking.Cluster(config) as cluster:
         yield cluster
-
-
-@contextmanager
-def running_example(directory: Path, *command: str, **environ: str) -> Iterator[subprocess.Popen[str]]:
-    """Run a Python program in a directory, and interrupt it afterwards."""
-    environ = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, (ROOT, EXAMPLES))), **environ}
-    with (
-        (directory / "output.txt").open("a") as output,
-        running((sys.executable, *command), cwd=directory, stdout=output, stderr=output, env=environ) as process,
-    ):
-        try:
-            yield process
-        finally:
-            process.send_signal(signal.SIGINT)
-            with suppress(subprocess.TimeoutExpired):
-                process.wait(20)
-            sys.stdout.write((directory / "output.txt").read_text())  # pytest shows it if the test fails
-
-
-def ask_following(port: int, method: str, target: str, timeout_s: float) -> Reply:
-    """Send a request, and follow one redirect."""
-    reply = request(port, method, target, timeout_s=timeout_s)
-    if location := reply.headers["location"]:
-        server, _, path = location.removeprefix("http://").partition("/")
-        return request(server, method, f"/{path}", timeout_s=timeout_s)
-    return reply
-
-
-def ask(port: int, path: str, method: str = "GET") -> Any:
-    """Return an app's JSON response, or None if the request fails."""
-    with suppress(OSError):
-        if (reply := ask_following(port, method, path, 15)).status == 200:
-            return reply.json()
-    return None
 
 
 def test_gunicorn_workers_stay_alive_during_a_slow_request_and_leave_on_exit(

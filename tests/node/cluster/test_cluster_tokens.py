@@ -121,7 +121,7 @@ async def test_token_is_accepted_ahead_of_its_record_and_verified_once(start, mo
 async def test_node_that_has_not_synced_accepts_only_tokens_that_it_knows(start):
     async with start("a") as node:
         known, _ = await create(node)
-        node.completeness.start(FirstSync.JOINING)
+        node.peer_feed.start(FirstSync.JOINING)
         unknown, _ = issue(node)
         assert (accepts(node, known), accepts(node, unknown)) == (True, False)
 

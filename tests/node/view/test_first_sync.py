@@ -114,7 +114,7 @@ async def test_alias_of_another_node_has_no_result_before_the_sync(start):
             await a.node.services.register_check(CheckDefinition(node, node, alias_node=node, alias_service="web"))
         await trio.testing.wait_all_tasks_blocked()
         assert [bool(check.output) for check in a.node.services.checks().values()] == [True, False]
-        a.node.completeness.start(FirstSync.DONE)
+        a.node.peer_feed.start(FirstSync.DONE)
         await trio.testing.wait_all_tasks_blocked()
         assert a.node.services.check("b").output
 

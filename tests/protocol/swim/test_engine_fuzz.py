@@ -152,7 +152,7 @@ def act(engine: Engine, now: float, step: tuple[object, ...]) -> list[Effect]:
 def check(engine: Engine, effects: list[Effect]) -> None:
     """Check the invariants of the member list and of all effects."""
     own = engine.own_member
-    assert own.status is (Status.LEFT if engine.local.has_left else Status.ALIVE)
+    assert own.status is (Status.LEFT if engine.standing.has_left else Status.ALIVE)
     assert own.record is engine.local.record
     scratch = ViewHash()
     for member in engine.membership:

@@ -83,14 +83,14 @@ def test_expelled_node_ends_its_leave() -> None:
     engine.leave(NOW)
     effects = deliver_claim(engine, NOW, OWN_REVOCATION)
     assert len(only(LeaveEnded, effects)) == len(only(Expelled, effects)) == 1
-    assert engine.context.silent
+    assert engine.standing.has_left
 
 
 def test_expelled_node_is_silent_after_a_restart() -> None:
     """A node that finds its own revocation on disk starts silent, whatever contacts are stored beside it."""
     engine = make_engine()
     effects = engine.start(0.0, [Contact.of(PEER.record(FIRST))], revocations=[OWN_REVOCATION])
-    assert engine.context.silent
+    assert engine.standing.has_left
     assert engine.own_member.status is Status.LEFT
     assert only(Send, effects) == []
     assert engine.next_deadline() is None
@@ -99,7 +99,7 @@ def test_expelled_node_is_silent_after_a_restart() -> None:
 def test_reinstated_node_starts_as_a_member() -> None:
     engine = make_engine()
     engine.start(0.0, [Contact.of(PEER.record(FIRST))], revocations=[PEER.revoke(ME.id, 11, revoked=False)])
-    assert not engine.context.silent
+    assert not engine.standing.has_left
     assert engine.own_member.status is Status.ALIVE
 
 
@@ -107,8 +107,8 @@ def test_reinstated_node_is_silent_until_it_is_invited() -> None:
     """A revoked node that learns of its reinstatement stays silent until it is invited or its operator joins."""
     engine, _ = expelled()
     deliver_claim(engine, NOW, PEER.revoke(ME.id, 11, revoked=False))
-    assert engine.context.silent
-    assert engine.local.has_left
+    assert engine.standing.has_left
+    assert engine.standing.has_left
 
 
 def test_expelled_node_invited_by_mistake_falls_silent_again() -> None:
@@ -118,5 +118,5 @@ def test_expelled_node_invited_by_mistake_falls_silent_again() -> None:
     engine.handle_stream_opened(NOW, stream, PEER.id, Purpose.INVITE)
     engine.handle_stream_message(NOW, stream, Join(Claim(PEER.record(FIRST))))
     engine.handle_stream_closed(NOW + 1, stream, Refusal.REVOKED)
-    assert engine.context.silent
-    assert engine.local.has_left
+    assert engine.standing.has_left
+    assert engine.standing.has_left

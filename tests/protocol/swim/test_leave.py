@@ -213,7 +213,7 @@ def test_leave_cancels_a_join() -> None:
     assert only(JoinEnded, effects) == [JoinEnded(stream, None, reason="this node is leaving")]
     assert StreamClose(stream) in effects
     engine.handle_stream_opened(2.0, stream, PEER.id)
-    assert engine.local.has_left
+    assert engine.standing.has_left
 
 
 # --- starting again -----------------------------------------------------------------------------
@@ -230,7 +230,7 @@ def test_start_after_a_leave_contacts_nobody() -> None:
     """A node that restarts after a leave is alive and accepts joins, but does not contact its former members."""
     engine = started_again()
     assert engine.own_member.status is Status.ALIVE
-    assert engine.context.standing.is_waiting
+    assert engine.standing.is_waiting
     assert only(Send, advance(engine, 600.0)) == []
     effects = engine.handle_stream_proposed(NOW, 7, candidate(STRANGER, Purpose.JOIN), dialled=False)
     assert only(StreamVerdict, effects) == [StreamVerdict(7, None)]

@@ -96,7 +96,7 @@ def test_leave_is_never_refuted() -> None:
     deliver_message(engine, 0.0, Forgotten(ME.id, gone))
     assert engine.local.incarnation == gone
     deliver_claim(engine, 0.0, ME.record(gone + 5))
-    assert engine.local.has_left
+    assert engine.standing.has_left
     assert engine.own_member.status is Status.LEFT
     assert engine.local.incarnation == gone + 6
 

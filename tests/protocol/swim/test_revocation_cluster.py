@@ -86,7 +86,7 @@ def test_revoked_member_stays_silent_after_a_restart() -> None:
     world.run(10.0)
     assert subject.joins[-1].refusal is Refusal.REVOKED
     assert all_see(nodes, subject, None)
-    assert subject.engine.context.silent
+    assert subject.engine.standing.has_left
 
 
 @pytest.mark.slow
@@ -127,7 +127,7 @@ def test_revoked_member_that_is_invited_is_refused() -> None:
     end = nodes[1].joins[-1]
     assert (end.peer, end.refusal, end.met, end.was_live) == (None, Refusal.REVOKED, subject.id, False)
     assert all_see(nodes, subject, None)
-    assert subject.engine.context.silent
+    assert subject.engine.standing.has_left
 
 
 def test_left_member_returns_by_an_invitation_not_by_a_join_through_it() -> None:
@@ -139,7 +139,7 @@ def test_left_member_returns_by_an_invitation_not_by_a_join_through_it() -> None
     newcomer = world.add()
     world.join(newcomer, left)
     world.run(10.0)
-    assert left.engine.context.silent
+    assert left.engine.standing.has_left
     assert all_see(nodes[:2], left, Status.LEFT)
     world.invite(nodes[0], left)
     world.run(30.0)
@@ -188,7 +188,7 @@ def test_last_seat_has_one_winner(seed: int) -> None:
     for guest, seed_ in zip(guests, nodes, strict=False):
         world.join(guest, seed_)
     world.run(60.0)
-    inside = [guest for guest in guests if not guest.engine.context.silent and guest.joins[-1].peer is not None]
+    inside = [guest for guest in guests if not guest.engine.standing.has_left and guest.joins[-1].peer is not None]
     assert len(inside) == 1
     assert all_alive([*nodes, *inside])
     for guest in guests:

@@ -201,8 +201,8 @@ def test_newcomer_that_lost_leaves() -> None:
     effects = no_seat(engine, X)
     assert only(SteppedDown, effects) == [SteppedDown()]
     assert PersistPresence(left=True) in effects
-    assert engine.local.has_left
-    assert engine.context.silent
+    assert engine.standing.has_left
+    assert engine.standing.has_left
     while (due := engine.next_deadline()) is not None and not only(LeaveEnded, effects):
         effects += engine.handle_timer(due)
     assert len(only(LeaveEnded, effects)) == 1
@@ -290,11 +290,11 @@ def test_slow_join_starts_no_second_probation() -> None:
     slow, _ = engine.join(0.0, X.record(FIRST).address)
     engine.handle_stream_opened(0.0, slow, X.id)
     join(engine, 0.0)
-    assert engine.context.standing.is_on_probation(0.0)
+    assert engine.standing.is_on_probation(0.0)
     engine.handle_stream_message(60.0, slow, JoinAnswer(Claim(X.record(FIRST)), True))
     engine.handle_stream_message(60.0, slow, SyncEnd())
     assert not engine.streams.is_joining
-    assert not engine.context.standing.is_on_probation(60.0)
+    assert not engine.standing.is_on_probation(60.0)
 
 
 def test_newcomer_that_lost_leaves_once() -> None:
@@ -313,7 +313,7 @@ def test_newcomer_of_the_smallest_id_does_not_step_down() -> None:
     deliver_claim(engine, LATE, Y.record(FIRST))
     assert engine.membership.admission.excess
     assert only(SteppedDown, no_seat(engine)) == []
-    assert not engine.local.has_left
+    assert not engine.standing.has_left
 
 
 @pytest.mark.parametrize("why", ["no excess", "not on probation", "never joined", "left"])
@@ -337,7 +337,7 @@ def test_no_seat_is_ignored_by_a_member_with_a_seat(why: str) -> None:
         engine.leave(now)
         effects = no_seat(engine, X)
     assert only(SteppedDown, effects) == []
-    assert engine.local.has_left == (why == "left")
+    assert engine.standing.has_left == (why == "left")
 
 
 # --- a partition heals --------------------------------------------------------------------------

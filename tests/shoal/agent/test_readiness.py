@@ -58,14 +58,14 @@ class SeedAndMember:
     def arrive(self) -> None:
         """Add the other member to the engine's list, and end the sync with it, before any task has run."""
         local, driver = self._other.engine.local, self.node.driver
-        if local.has_left:
+        if self._other.engine.standing.has_left:
             self._other.driver.perform(self._other.engine.join(driver.now, Address("127.0.0.1", 1))[1])
         member = self.node.membership.get(local.profile.id)
         if member is not None and not member.is_live:
             self._other.driver.perform(self._other.engine.set_tags(driver.now, {"n": str(local.incarnation)}, ()))
         packet = Packet((), (Claim(local.record),))
         driver.perform(self.node.engine.handle_packet(driver.now, local.profile.id, packet))
-        self.node.completeness.handle_synced(local.profile.id)
+        self.node.peer_feed.handle_synced(local.profile.id)
 
     def fail(self) -> None:
         """Mark the other member failed."""

@@ -52,8 +52,8 @@ def test_silent_after_leave_accepts_a_join_that_was_asked_for_before_a_revocatio
     harness.world.join(owner, seed)
     revocation = operator.engine.sign_revocation(owner.id, harness.world.unix_ms(operator), revoked=True)
     harness.receive(operator, owner, Claim(decode_statement(revocation)))
-    assert owner.engine.local.has_left
-    assert harness.world.run_until(lambda: not owner.engine.local.has_left, 1.0, 0.001) is not None
+    assert owner.engine.standing.has_left
+    assert harness.world.run_until(lambda: not owner.engine.standing.has_left, 1.0, 0.001) is not None
     harness.world.run(10.0)
     assert harness.complainers() == set()
 

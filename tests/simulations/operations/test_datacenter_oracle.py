@@ -2,8 +2,8 @@
 
 import pytest
 
-from shoal.api.dns.names import ServiceName
 from shoal.api.facade.failover import Failover
+from shoal.api.facade.lookup import Lookup
 from shoal.api.facade.status import services
 from shoal.node.view.datacenters import PeerDatacenters
 from shoal.simulations.operations.history import History
@@ -13,7 +13,7 @@ OUTAGE = "lan 2 dc2=n2; register n1 n2; wait 2; fail-check n1; wait 22; pass-che
 
 
 def dns_lists_every_datacenter(patch):
-    patch(ServiceName, "covers", lambda *_: True)
+    patch(Lookup, "covers", lambda *_: True)
 
 
 def queries_never_fail_over(patch):

@@ -42,7 +42,7 @@ def test_survivors_publish_nothing_and_rarely_sync_when_a_rack_returns():
 @simulated(nodes=6, coordinates=False)
 async def test_healing_an_even_split_publishes_facts_only_for_older_releases(cluster, monkeypatch, looks_older):
     if looks_older:
-        monkeypatch.setattr("shoal.node.view.completeness.RELAYS_FACTS", 0)
+        monkeypatch.setattr("shoal.node.view.peer_feed.RELAYS_FACTS", 0)
     await trio.sleep(5)
     cluster.links.split("n1", "n2", "n3")
     await trio.sleep(30)

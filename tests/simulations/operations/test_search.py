@@ -7,7 +7,7 @@ import pytest
 from shoal.node.services.listings import Listings
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.split_facts import SplitFacts
-from shoal.node.view.completeness import Completeness
+from shoal.node.view.peer_feed import PeerFeed
 from shoal.protocol.catalog.parts import head_id
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.members import fact_store
@@ -94,14 +94,14 @@ def returning_member_is_listed_at_once(patch):
 
 
 def returning_member_is_not_awaited(patch):
-    find_coverage = Completeness._coverage
+    find_coverage = PeerFeed._coverage
 
     def never_outdated(self, member):
         coverage = find_coverage(self, member)
         return Coverage.GAP if coverage is Coverage.OUTDATED else coverage
 
-    patch(Completeness, "_has_missed_facts", lambda self, _: self.is_partial)
-    patch(Completeness, "_coverage", never_outdated)
+    patch(PeerFeed, "_has_missed_facts", lambda self, _: self.completeness.is_partial)
+    patch(PeerFeed, "_coverage", never_outdated)
 
 
 DEFECTS = (

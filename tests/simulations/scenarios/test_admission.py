@@ -48,9 +48,9 @@ def test_revocation_judge_reports_a_revoked_node_that_stays_active() -> None:
         run = carry_out("revocation", seed, 8)
         for _, fault in faults_of(run, Revoke):
             subject = run.nodes[fault.concerns[0]]
-            if is_out(run, fault) and subject.running and subject.engine.local.has_left:
+            if is_out(run, fault) and subject.running and subject.engine.standing.has_left:
                 assert verdict(run) == ""
-                subject.engine.context.standing.apply(0.0, Input.JOIN)
+                subject.engine.standing.apply(0.0, Input.JOIN)
                 if "still acts as a member" in verdict(run):
                     return
     raise LookupError("no id is revoked")
@@ -140,5 +140,5 @@ def test_last_seat_judge_reports_an_unenforced_license(expired: bool, wrong: str
     late = run.nodes[-1 if expired else -2]
     late.running = expired
     if expired:
-        late.engine.context.standing.apply(0.0, Input.JOIN)
+        late.engine.standing.apply(0.0, Input.JOIN)
     assert wrong in verdict(run)
