@@ -1,5 +1,7 @@
 """A small world with all checkers, and their reports."""
 
+from types import SimpleNamespace
+
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.simulations.checkers import ALL_CHECKERS, Watch
@@ -31,3 +33,14 @@ class CheckerHarness:
         packet = Packet((), claims)
         effects = target.engine.handle_packet(target.now(self.world.now), sender.id, packet)
         self.world.perform(target, "packet", effects, claims, packet)
+
+
+class UnawareOfLeave:
+    """An engine's context, for a component that is to behave as if its node had not left."""
+
+    def __init__(self, context):
+        self._context = context
+        self.standing = SimpleNamespace(has_left=False, is_waiting=False)
+
+    def __getattr__(self, name):
+        return getattr(self._context, name)

@@ -2,7 +2,6 @@
 
 import pytest
 
-from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import ChangeKind, RevocationMerged
 from shoal.protocol.swim.members import revocations as revocations_module
 from shoal.protocol.swim.members.membership import Membership
@@ -15,7 +14,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Record, Revocation
 from shoal.simulations.attackers.signer import made_up_signer
-from tests.simulations.checkers.checker_harness import CheckerHarness
+from tests.simulations.checkers.checker_harness import CheckerHarness, UnawareOfLeave
 
 merge = Revocations.merge
 
@@ -180,9 +179,10 @@ def test_silent_after_leave_reports_a_revoked_node_that_contacts_peers(monkeypat
 
     def go_on(self: RevocationHandler, now: float, revocation: Revocation, *, relay: bool) -> None:
         take(self, now, revocation, relay=relay)
-        monkeypatch.setattr(Context, "silent", False)
         for node in harness.nodes:
             if node.engine.context is self._context:
+                for component in (node.engine.reconnector, node.engine.syncs):
+                    component._context = UnawareOfLeave(self._context)
                 node.engine.reconnector.seek(now)
 
     monkeypatch.setattr(RevocationHandler, "merge", go_on)

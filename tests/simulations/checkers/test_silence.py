@@ -2,13 +2,12 @@
 
 import pytest
 
-from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.leave import LeaveSequence
 from shoal.protocol.swim.members import address_book
 from shoal.protocol.swim.sync.streams import Streams
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import decode_statement
-from tests.simulations.checkers.checker_harness import CheckerHarness
+from tests.simulations.checkers.checker_harness import CheckerHarness, UnawareOfLeave
 
 
 def test_silent_after_leave_reports_continued_gossip(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -16,7 +15,7 @@ def test_silent_after_leave_reports_continued_gossip(monkeypatch: pytest.MonkeyP
 
     def talk(self: LeaveSequence, now: float, *arguments, **keywords) -> None:
         begin(self, now, *arguments, **keywords)
-        monkeypatch.setattr(Context, "silent", False)
+        self._gossip._context = UnawareOfLeave(self._context)
         self._gossip.arm(now)
 
     monkeypatch.setattr(LeaveSequence, "begin", talk)
