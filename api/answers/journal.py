@@ -43,8 +43,8 @@ class JournalEntryAnswer(TypedDict):
     """The status before. It is omitted for a new member or check."""
     reason: NotRequired[str]
     """The reason for maintenance, which is a check with the status `maintenance`. A `service-deregister` has one if
-    nobody asked for it: the instance was reaped, or its member left on an error. An `agent-down` has one if an
-    internal error ended the node: the error's class and place."""
+    nobody asked for it: the instance stayed critical too long, or its member left on an error. An `agent-down` has
+    one if an internal error ended the node: the error's class and place."""
     evidence: NotRequired[Sequence[str]]
     """The probes and accusations that led to a member's change, oldest first."""
     token: NotRequired[str]

@@ -2,7 +2,11 @@
 
 A running cluster tells a node about every member, live or failed. One that has restarted as a whole cannot, because its
 members only remember the others. So each start opens a *gap*. It begins when the member list was last stored, or at the
-epoch if there is none, and ends at the start. `witnesses` decides when a gap is closed.
+epoch if there is none, and ends at the start. That covers a newcomer that joined the survivors, a wiped seed that
+founded a new cluster, a node that left and rejoined, and one with an outdated list.
+
+`witnesses` decides when a gap is closed. It is stored until then, so that a restart does not turn its owner into a
+witness. It also closes after `reap_after`, when a running cluster would have reaped the member.
 """
 
 from collections.abc import Iterable, Iterator

@@ -7,14 +7,16 @@ trip heals both directions:
     a member returns --> ping a few others --> they return too --> ping more ... --> one sync for the rest
 
 Each return pays for `PINGS_PER_RETURN` pings, so the search dies out among hosts that really are dead. Missed pings
-count across searches, or a host that stays dead would be pinged again whenever one of its neighbors returned.
+count across searches, or a host that stays dead would be pinged again whenever one of its neighbors returned. With
+heavy loss, a long split therefore leaves a few members to the closing sync. An unproven address gets a bare ping first,
+because another member has triggered the search.
 
 Repairing syncs wait until the search ends. An earlier one would fetch the same records, together with accusations that
 are about to be refuted.
 
 Once several members have returned, this node stops relaying refutations, except those of its suspects. Whoever has
 declared those members failed is asking them directly. Since gossip brings the others nothing, a different view hash
-then starts a sync at once.
+then starts a sync at once. Older releases get the refutations from their own gossip and syncs.
 """
 
 from collections import deque

@@ -54,7 +54,7 @@ _NUMBERS = {
 
 
 class Operation(StrEnum):
-    """What a step does. docs/design/simulator.md describes each."""
+    """What a step does. README.md describes each."""
 
     ADD = "add"
     START = "start"
