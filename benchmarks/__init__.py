@@ -13,7 +13,8 @@
     python -m benchmarks micro     individual components
     python -m benchmarks check     regressions against baseline.json
 
-Reading order: `command` (the subcommands), `figure` (results and text tables), then the package of a subcommand.
-`simulations.processes` starts real agents and `process` starts other programs. `process_cost` reads the kernel's
-counters, `http_load` generates HTTP load, and `lateness` records how late timers fire.
+README.md has the methods. Reading order: `command` (the subcommands), `figure` (results and text tables),
+then the package of a subcommand. `simulations.processes` starts real agents and `process` starts other programs.
+`process_cost` reads the kernel's counters, `http_load` generates HTTP load, and `lateness` records how late timers
+fire.
 """

@@ -11,7 +11,7 @@ import click
 from shoal.benchmarks.compare.command import read_peers
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.report.pages import CHART_FILE, PAGES, write_pages
-from shoal.benchmarks.report.parts import PARTS, PUBLISHED, UNPUBLISHED, PartFailed, read_run
+from shoal.benchmarks.report.parts import PARTS, PUBLISHED, PartFailed, read_run
 from shoal.benchmarks.report.results import RESULTS_FILE, Results, read_results, write_results
 from shoal.benchmarks.report.tables import build_tables, missed_targets
 from shoal.protocol.error import InvalidRequest
@@ -33,12 +33,12 @@ OUTPUTS = (RESULTS_FILE, CHART_FILE, *PAGES)
 def command(only: tuple[str, ...], files: tuple[Path, ...], render: bool, is_tiny: bool) -> int:
     """Measure the published figures and regenerate their tables and chart.
 
-    Updates docs/performance.md, its chart and the table in README.md. A full run takes about an hour. Run it as root
-    on an otherwise idle Linux machine, after `make peers clients`.
+    Updates docs/performance.md, its chart, README.md and benchmarks/README.md. A full run takes about 90 minutes. Run
+    it as root on an otherwise idle Linux machine, after `make peers clients`.
 
     Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the
     exit code is 1; repeat the failed part with --only. Missed targets are printed, but do not change the exit code.
-    A part that no page shows runs only with --only, and prints its table.
+    The full table of each measured part is printed. A part that no page shows runs only with --only.
     """
     if (render or files) and only:
         raise click.UsageError("--render and --from measure nothing, so they cannot be combined with --only")
@@ -47,9 +47,10 @@ def command(only: tuple[str, ...], files: tuple[Path, ...], render: bool, is_tin
         results = read_results(ROOT)
         if peers := ",".join(PARTS[name].peers for name in names if PARTS[name].peers):
             _check_peers(peers)
+        saved_runs = dict(map(read_run, files))
         root = _copy_outputs() if is_tiny else ROOT
         if files:
-            results.update(map(read_run, files))
+            results.update(saved_runs)
             write_results(root, _published(results))
         with signals_interrupt():
             failed = _measure(root, results, names, is_tiny=is_tiny)
@@ -59,7 +60,7 @@ def command(only: tuple[str, ...], files: tuple[Path, ...], render: bool, is_tin
     except (InvalidRequest, OSError) as error:
         raise click.ClickException(str(error)) from None
     for name, table in build_tables(results).items():
-        if name in UNPUBLISHED:
+        if name in saved_runs or (name in names and name not in failed):
             click.echo(table.render(name))
     for miss in missed_targets(results):
         click.echo(f"Missed in {miss}")

@@ -6,10 +6,16 @@ from pathlib import Path
 from shoal.benchmarks.report.chart import draw_chart
 from shoal.benchmarks.report.parts import PUBLISHED
 from shoal.benchmarks.report.results import Results
-from shoal.benchmarks.report.summary import render_environment, render_headlines, render_summary
+from shoal.benchmarks.report.summary import (
+    SUMMARIES,
+    SUMMARIZED_PARTS,
+    render_environment,
+    render_headlines,
+    render_summary,
+)
 from shoal.benchmarks.report.tables import build_tables
 
-PAGES = ("docs/performance.md", "README.md")
+PAGES = ("docs/performance.md", "README.md", "benchmarks/README.md")
 CHART_FILE = "docs/pictures/performance.svg"
 BLOCK = re.compile(r"(<!-- measured: (\w+) -->\n).*?(?=<!-- end -->)", re.DOTALL)
 NOT_MEASURED = "Run `python -m benchmarks report --only {}` to measure this table.\n"
@@ -18,12 +24,10 @@ NOT_MEASURED = "Run `python -m benchmarks report --only {}` to measure this tabl
 def render_blocks(results: Results) -> dict[str, str]:
     """Return the text of every generated block, by the name in its marker."""
     tables = build_tables(results)
-    blocks = {name: tables[name].render(name) if name in tables else NOT_MEASURED.format(name) for name in PUBLISHED}
-    return blocks | {
-        "summary": render_summary(results),
-        "headlines": render_headlines(results),
-        "environment": render_environment(results),
-    }
+    shown = [name for name in PUBLISHED if name not in SUMMARIZED_PARTS]
+    blocks = {name: tables[name].render(name) if name in tables else NOT_MEASURED.format(name) for name in shown}
+    summaries = {other: render_summary(results, other) for other in SUMMARIES}
+    return blocks | summaries | {"headlines": render_headlines(results), "environment": render_environment(results)}
 
 
 def render_page(page: str, results: Results) -> str:

@@ -158,14 +158,14 @@ PARTS = {
         peers=USUAL_PEERS,
     ),
     "faults": Part(
-        "compare --only host --only rack --only partition --only transient",
+        "compare --only host --only rack --only transient",
         "--nodes 100 --repetitions 1",
         _read_comparison,
         peers="serf",
         is_optional=True,
     ),
     "faults32": Part(
-        "compare --only host --only rack --only partition",
+        "compare --only host --only rack",
         "--nodes 32 --repetitions 1",
         _read_comparison,
         peers="serf",
@@ -205,7 +205,7 @@ PARTS = {
     "journal": Part("journal", "", _read_figures),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-UNPUBLISHED = ("rack160", "hogs", "watch", "routes", "load", "status", "journal", "micro")
+UNPUBLISHED = ("rack160", "propagation5", "hogs", "watch", "routes", "load", "status", "journal", "micro")
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""
 PUBLISHED = tuple(name for name in PARTS if name not in UNPUBLISHED)
-"""The parts on the performance page, which run by default."""
+"""The parts that the pages show, which run by default."""

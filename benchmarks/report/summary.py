@@ -1,90 +1,102 @@
 """The blocks that draw on several parts: the summary, the README's headlines, and where they were measured."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from math import inf
 from textwrap import fill
 from typing import NamedTuple
 
-from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS, PROPAGATION_PARTS
+from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS, PROPAGATION_PARTS, TOOLS
 from shoal.benchmarks.report.results import Reading, Results
 from shoal.benchmarks.report.tables import format_range, format_reading, markdown_table
 
 LINE_WIDTH = 120
+SATURATED_MARK = "†"
 LEVEL_RATIO = 1.15
 """Figures within this ratio are reported as level, because several rows come from a single run."""
 
 
 class Comparison(NamedTuple):
-    """A row of the summary: one reading, for Shoal and for the other product of its part."""
+    """A row of a summary table: one reading, for Shoal and for the other product of its part."""
 
     part: str
     key: str
     label: str
     unit: str
+    is_saturated: bool = False
+    """Whether the agents together need more than two cores, so that a host for each would change the figure."""
     is_higher_better: bool = False
 
+    @property
+    def title(self) -> str:
+        """The label, with the mark that the pages explain."""
+        return f"{self.label} {SATURATED_MARK}" if self.is_saturated else self.label
 
-DISCOVERY = (
-    ("lone", "A status change reaches its watchers", "s"),
-    ("steady cpu", "CPU per node and status change", "ms"),
-    ("burst", "A check fails on every host", "s"),
-    ("rack", "A rack's services return", "s"),
-    ("deploy", "A deploy that is spread over 10 s", "s"),
-)
-SUMMARY = (
-    Comparison("events", "kill_last", "A crashed process is detected by all of 20 nodes", "s"),
-    Comparison("faults", "host_last", "A dead host is detected by all of 100", "s"),
-    Comparison("faults32", "rack_last", "A dead rack is detected, 8 of 32", "s"),
-    Comparison("faults", "rack_last", "A dead rack is detected, 25 of 100", "s"),
-    Comparison("faults", "rack_bytes", "Bytes that a survivor sends for 25 of 100", "kB"),
-    Comparison("heal32", "partition_last", "A partition of 32 nodes is detected", "s"),
-    Comparison("heal100", "partition_last", "A partition of 100 nodes is detected", "s"),
-    Comparison("heal32", "partition_heal", "A partition of 32 nodes heals", "s"),
-    Comparison("heal100", "partition_heal", "A partition of 100 nodes heals", "s"),
-    Comparison("faults", "freeze_failed", "False verdicts among 100 nodes that are starved of CPU", ""),
-    Comparison("messaging", "event_last", "An event reaches all of 10 nodes", "s"),
-    Comparison(
-        "messaging", "burst_delivered", "Share of a burst of 5,000 events delivered", "%", is_higher_better=True
-    ),
+
+def _at_both_sizes(key: str, label: str, unit: str, *, saturates_from: float = inf) -> Iterator[Comparison]:
+    for count in (20, 60):
+        yield Comparison(PROPAGATION_PARTS[count], key, f"{label}, {count} agents", unit, count >= saturates_from)
+
+
+BESIDE_SERF = (
+    Comparison("events", "kill_last", "Detect a crashed process, 1 of 20", "s"),
+    Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s"),
+    Comparison("faults", "host_last", "Detect a dead host, 1 of 100", "s", is_saturated=True),
+    Comparison("faults32", "rack_last", "Detect a dead rack, 8 of 32", "s"),
+    Comparison("faults", "rack_last", "Detect a dead rack, 25 of 100", "s", is_saturated=True),
+    Comparison("faults", "rack_bytes", "Sent per survivor for that rack", "kB"),
+    Comparison("heal32", "partition_last", "Detect a partition of 32", "s"),
+    Comparison("heal100", "partition_last", "Detect a partition of 100", "s", is_saturated=True),
+    Comparison("heal32", "partition_heal", "Heal a partition of 32", "s"),
+    Comparison("heal100", "partition_heal", "Heal a partition of 100", "s", is_saturated=True),
+    Comparison("heal100", "partition_total_cpu", "CPU per node for that partition and heal", "ms"),
+    Comparison("heal100", "partition_failed", "False verdicts in those three partitions", "", is_saturated=True),
+    Comparison("faults", "freeze_failed", "False verdicts among 100 frozen nodes", "", is_saturated=True),
+    Comparison("messaging", "event_last", "An event reaches 10 nodes", "s"),
+    Comparison("messaging", "burst_delivered", "Share of 5,000 events delivered", "%", is_higher_better=True),
     Comparison("idle", "cpu", "Idle CPU per node", "ms/s"),
+    Comparison("idle", "bytes", "Idle traffic per node", "B/s"),
     Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
-    Comparison("start", "start_exec", "20 agents launch on one machine", "s"),
-    *(
-        Comparison(PROPAGATION_PARTS[count], key, f"{label}, {count} agents", unit)
-        for key, label, unit in DISCOVERY
-        for count in (20, 60)
-    ),
+    Comparison("start", "start_exec", "Launch 20 agents", "s", is_saturated=True),
+)
+BESIDE_CONSUL = (
+    *_at_both_sizes("lone", "A status change reaches its watchers", "s", saturates_from=20),
+    *_at_both_sizes("steady cpu", "CPU per node and status change", "ms"),
+    *_at_both_sizes("burst", "A check fails on every host", "s", saturates_from=20),
+    *_at_both_sizes("rack", "A rack's services return", "s", saturates_from=60),
+    *_at_both_sizes("deploy", "A deploy that is spread over 10 s", "s", saturates_from=60),
+    Comparison("discovery", "register", "20 agents register 4,000 instances", "s", is_saturated=True),
     Comparison("discovery", "read health", "Reads of a service with 200 instances", "/s", is_higher_better=True),
-    Comparison("dns", "A 3", "CPU per DNS query for a service", "µs"),
+    Comparison("dns", "A 3", "CPU per DNS query, 3 instances", "µs"),
     Comparison("dns", "forward", "CPU per forwarded DNS query", "µs"),
 )
-OTHERS = {"serf": "Serf", "consul": "Consul"}
+SUMMARIES = {"serf": BESIDE_SERF, "consul": BESIDE_CONSUL}
+"""The rows of each summary table, by the other product."""
+SUMMARIZED_PARTS = frozenset(row.part for rows in SUMMARIES.values() for row in rows)
+"""No page has their full tables, which would repeat the summary's figures."""
 HEADLINES = (
-    ("events", "kill_last", "Time until all nodes detect a `kill -9`", "s"),
-    ("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
-    ("faults", "host_last", "Time until all nodes detect a dead host (1 of 100)", "s"),
-    ("faults", "rack_last", "Time until all nodes detect a dead rack (25 of 100)", "s"),
-    ("heal100", "partition_last", "Time until all nodes detect a partition (100 nodes)", "s"),
-    ("heal100", "partition_heal", "Time to heal a partition (100 nodes)", "s"),
-    ("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
-    ("idle", "cpu", "Idle CPU per node", "ms/s"),
-    ("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
+    Comparison("events", "kill_last", "Time until all nodes detect a `kill -9`", "s"),
+    Comparison("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
+    Comparison("faults", "host_last", "Time until all nodes detect a dead host (1 of 100)", "s", is_saturated=True),
+    Comparison("faults", "rack_last", "Time until all nodes detect a dead rack (25 of 100)", "s", is_saturated=True),
+    Comparison("heal100", "partition_last", "Time until all nodes detect a partition (100)", "s", is_saturated=True),
+    Comparison("heal100", "partition_heal", "Time to heal a partition (100)", "s", is_saturated=True),
+    Comparison("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
+    Comparison("idle", "cpu", "Idle CPU per node", "ms/s"),
+    Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
 )
 
 
-def render_summary(results: Results) -> str:
-    """Return the table that opens the performance page. Rows that were not measured are left out."""
+def render_summary(results: Results, other: str) -> str:
+    """Return the table that compares Shoal with another product. Rows that were not measured are left out."""
     rows = []
-    for row in SUMMARY:
+    for row in SUMMARIES[other]:
         readings = results[row.part].readings if row.part in results else {}
         ours = readings.get(f"shoal: {row.key}")
-        others = {title: readings.get(f"{name}: {row.key}") for name, title in OTHERS.items()}
-        measured = [(title, reading) for title, reading in others.items() if reading is not None]
-        if ours is None or not measured:
-            continue
-        cells = [_format(reading, row.unit) for reading in (ours, *others.values())]
-        other, theirs = measured[0]
-        rows.append([row.label, *cells, _name_winner(row, ours, other, theirs)])
-    return markdown_table(["", "Shoal", *OTHERS.values(), "Better"], rows)
+        theirs = readings.get(f"{other}: {row.key}")
+        if ours is not None and theirs is not None:
+            winner = _name_winner(row, ours, TOOLS[other], theirs)
+            rows.append([row.title, _format(ours, row.unit), _format(theirs, row.unit), winner])
+    return markdown_table(["", "Shoal", TOOLS[other], "Better"], rows)
 
 
 def _format(reading: Reading | None, unit: str) -> str:
@@ -109,23 +121,20 @@ def render_headlines(results: Results) -> str:
     versions = results["idle"].tools
     products = [f"{title} {versions.get(title, '')}".strip() for title in PRODUCTS.values()]
     rows = [
-        [label, *(_format(results[part].readings.get(f"{name}: {key}"), unit) for name in PRODUCTS)]
-        for part, key, label, unit in HEADLINES
-        if part in results and f"shoal: {key}" in results[part].readings
+        [row.title, *(_format(results[row.part].readings.get(f"{name}: {row.key}"), row.unit) for name in PRODUCTS)]
+        for row in HEADLINES
+        if row.part in results and f"shoal: {row.key}" in results[row.part].readings
     ]
     return markdown_table([f"{NODE_COUNT} nodes unless noted, encrypted, `lan` profile", *products], rows)
 
 
 def render_environment(results: Results) -> str:
-    """Name the machine: once if all parts share it, and otherwise for each part."""
+    """Name the commit and the machine of each part, and the other programs."""
     places: dict[str, list[str]] = {}
     for name, part in results.items():
-        places.setdefault(f"on {part.machine}", []).append(f"`{name}`")
+        places.setdefault(f"commit {part.commit} on {part.machine}", []).append(f"`{name}`")
     tools = dict.fromkeys(" ".join(tool).strip() for part in results.values() for tool in part.tools.items())
-    if len(places) == 1:
-        lines = [f"All tables were measured {next(iter(places))}."]
-    else:
-        lines = [f"{', '.join(names)}: measured {place}." for place, names in places.items()]
+    lines = [f"{', '.join(names)}: {place}." for place, names in places.items()]
     return _bullets([*lines, f"Other programs: {', '.join(tools)}."])
 
 

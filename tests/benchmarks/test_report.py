@@ -11,8 +11,8 @@ from shoal.benchmarks.report import command, parts
 from shoal.benchmarks.report.chart import describe_chart
 from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_blocks, render_page
 from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
-from shoal.benchmarks.report.summary import SUMMARY, render_summary
-from shoal.benchmarks.report.tables import missed_targets
+from shoal.benchmarks.report.summary import SUMMARIES, render_summary
+from shoal.benchmarks.report.tables import build_tables, missed_targets
 from shoal.simulations.machine import ROOT, Machine
 from tests.support.generated import REGENERATE
 
@@ -96,7 +96,7 @@ def test_older_release_sets_targets_but_gets_no_column():
     costs = {"shoal": 80, "serf": 40, "0.5.0": 100}
     readings = {f"{name}: partition_total_cpu": Reading(cost) for name, cost in costs.items()}
     results = read_results(ROOT) | {"heal100": PartResult("command", "machine", "commit", {}, readings)}
-    table = render_blocks(results)["heal100"]
+    table = build_tables(results)["heal100"].render("heal100")
     assert "| Shoal | Serf |\n" in table
     assert "| 80.0 ms | 40.0 ms |\n" in table
     assert ["target ratio is 0.75" in miss for miss in missed_targets(results) if "heal100" in miss] == [True]
@@ -109,8 +109,8 @@ def test_headlines_show_a_dead_host_and_rack_once_measured():
     readings = {"shoal: host_last": Reading(5.5), "serf: host_last": Reading(10), "shoal: rack_last": Reading(7)}
     results["faults"] = PartResult("command", "machine", "commit", {}, readings)
     headlines = render_blocks(results)["headlines"]
-    assert "(1 of 100) | 5.50 s | 10.0 s | - |" in headlines
-    assert "(25 of 100) | 7.00 s |" in headlines
+    assert "(1 of 100) † | 5.50 s | 10.0 s | - |" in headlines
+    assert "(25 of 100) † | 7.00 s |" in headlines
 
 
 @pytest.mark.slow
@@ -127,7 +127,8 @@ def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monk
         if "scale" in words:  # it ended before the crash was detected
             point = {"nodes": 200, "source": "real", "median": 1, "low": 1, "high": 1, "at_most": None}
             return {"curves": {"cpu": {"points": [point]}}}
-        return {"figures": [{"name": "shoal: A 3", "median": 77.7, "low": 70, "high": 80, "at_most": 45}]}
+        figure = {"median": 77.7, "low": 70, "high": 80, "at_most": 45}
+        return {"figures": [figure | {"name": f"{name}: A 3"} for name in ("shoal", "consul")]}
 
     monkeypatch.setattr(parts, "_run", run)
     before = read_results(checkout)
@@ -136,7 +137,7 @@ def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monk
     assert "--only scale" in printed.err
     assert "Missed in dns: CPU per A query" in printed.out
     after = read_results(checkout)
-    assert after.pop("dns").readings == {"shoal: A 3": Reading(77.7, 70, 80, 45)}
+    assert after.pop("dns").readings == dict.fromkeys(["shoal: A 3", "consul: A 3"], Reading(77.7, 70, 80, 45))
     assert after == {name: part for name, part in before.items() if name != "dns"}
     assert "| 77.7 µs (70.0 to 80.0) |" in (checkout / PAGES[0]).read_text()
 
@@ -157,23 +158,30 @@ def test_unpublished_part_is_printed_and_not_saved(checkout, monkeypatch, capsys
 @pytest.mark.parametrize(
     ("part", "key", "other", "ours", "theirs", "ending"),
     [
-        ("idle", "cpu", "serf", 1, 3, "| 1.00 ms/s | 3.00 ms/s | - | Shoal |"),
-        ("idle", "cpu", "serf", 3, 1, "| 3.00 ms/s | 1.00 ms/s | - | Serf |"),
+        ("idle", "cpu", "serf", 1, 3, "| 1.00 ms/s | 3.00 ms/s | Shoal |"),
+        ("idle", "cpu", "serf", 3, 1, "| 3.00 ms/s | 1.00 ms/s | Serf |"),
         ("idle", "cpu", "serf", 1, 1.1, "| Level |"),
         ("faults", "freeze_failed", "serf", 0, 0, "| Level |"),
         ("faults", "freeze_failed", "serf", 0, 1, "| Shoal |"),
-        ("discovery", "read health", "consul", 100, 300, "| 100/s | - | 300/s | Consul |"),
+        ("discovery", "read health", "consul", 100, 300, "| 100/s | 300/s | Consul |"),
         ("discovery", "read health", "consul", 300, 100, "| Shoal |"),
     ],
 )
 def test_summary_names_the_better_product(part, key, other, ours, theirs, ending):
     readings = {f"shoal: {key}": Reading(ours), f"{other}: {key}": Reading(theirs)}
-    [row] = render_summary({part: PartResult("command", "machine", "commit", {}, readings)}).splitlines()[2:]
+    [row] = render_summary({part: PartResult("command", "machine", "commit", {}, readings)}, other).splitlines()[2:]
     assert row.endswith(ending)
 
 
-def test_every_row_of_the_summary_is_measured():
-    assert len(render_summary(read_results(ROOT)).splitlines()[2:]) == len(SUMMARY)
+def test_overlapping_ranges_are_level():
+    readings = {"shoal: host_last": Reading(9.12, 5.57, 12.0), "serf: host_last": Reading(10.8, 10.6, 11.4)}
+    table = render_summary({"faults": PartResult("command", "machine", "commit", {}, readings)}, "serf")
+    assert table.endswith("| 9.12 s (5.57 to 12.0) | 10.8 s (10.6 to 11.4) | Level |\n")
+
+
+@pytest.mark.parametrize("other", SUMMARIES)
+def test_every_row_of_the_summary_is_measured(other):
+    assert len(render_summary(read_results(ROOT), other).splitlines()[2:]) == len(SUMMARIES[other])
 
 
 def test_damaged_results_are_reported_and_left_alone(checkout, capsys):
@@ -190,7 +198,10 @@ def save_run(directory, **changes):
         "is_tiny": False,
         "loss_percent": 0,
         "failures": [],
-        "figures": [{"name": "shoal: rack", "median": 7.77, "low": 7.77, "high": 7.77, "at_most": 9}],
+        "figures": [
+            {"name": f"{name}: rack", "median": 7.77, "low": 7.77, "high": 7.77, "at_most": 9}
+            for name in ("shoal", "consul")
+        ],
     }
     file = directory / "run.json"
     file.write_text(json.dumps(run | changes))
@@ -205,7 +216,7 @@ def test_saved_run_is_published_without_measuring(checkout, monkeypatch):
     after = read_results(checkout)
     assert after["propagation60"].commit == "abc"
     assert after == before | {"propagation60": after["propagation60"]}
-    assert "| A rack returns | 7.77 s |" in (checkout / PAGES[0]).read_text()
+    assert "return, 60 agents † | 7.77 s | 7.77 s |" in (checkout / PAGES[0]).read_text()
 
 
 @pytest.mark.parametrize(
