@@ -41,6 +41,7 @@ BESIDE_SERF = (
     Comparison("events", "kill_last", "Detect a crashed process, 1 of 20", "s"),
     Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s"),
     Comparison("faults", "host_last", "Detect a dead host, 1 of 100", "s", is_saturated=True),
+    Comparison("faults", "host_spread", "First to last verdict on that host, at worst", "s", is_saturated=True),
     Comparison("faults32", "rack_last", "Detect a dead rack, 8 of 32", "s"),
     Comparison("faults", "rack_last", "Detect a dead rack, 25 of 100", "s", is_saturated=True),
     Comparison("faults", "rack_bytes", "Sent per survivor for that rack", "kB"),
@@ -52,14 +53,17 @@ BESIDE_SERF = (
     Comparison("heal100", "partition_failed", "False verdicts in those three partitions", "", is_saturated=True),
     Comparison("faults", "freeze_failed", "False verdicts among 100 frozen nodes", "", is_saturated=True),
     Comparison("messaging", "event_last", "An event reaches 10 nodes", "s"),
-    Comparison("messaging", "burst_delivered", "Share of 5,000 events delivered", "%", is_higher_better=True),
+    Comparison(
+        "messaging", "burst_delivered", "Share of 5,000 events delivered", "%", is_saturated=True, is_higher_better=True
+    ),
     Comparison("idle", "cpu", "Idle CPU per node", "ms/s"),
     Comparison("idle", "bytes", "Idle traffic per node", "B/s"),
     Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
     Comparison("start", "start_exec", "Launch 20 agents", "s", is_saturated=True),
+    Comparison("start", "start", "After that, until each lists all", "s", is_saturated=True),
 )
 BESIDE_CONSUL = (
-    *_at_both_sizes("lone", "A status change reaches its watchers", "s", saturates_from=20),
+    *_at_both_sizes("lone", "A status change reaches its watchers", "s", saturates_from=60),
     *_at_both_sizes("steady cpu", "CPU per node and status change", "ms"),
     *_at_both_sizes("burst", "A check fails on every host", "s", saturates_from=20),
     *_at_both_sizes("rack", "A rack's services return", "s", saturates_from=60),
@@ -113,7 +117,9 @@ def _name_winner(row: Comparison, ours: Reading, other: str, theirs: Reading) ->
 
 
 def _ranges_overlap(*readings: Reading) -> bool:
-    return max(one.low or one.median for one in readings) <= min(one.high or one.median for one in readings)
+    lows = [one.median if one.low is None else one.low for one in readings]
+    highs = [one.median if one.high is None else one.high for one in readings]
+    return max(lows) <= min(highs)
 
 
 def render_headlines(results: Results) -> str:

@@ -148,7 +148,7 @@ class DefinitionReader:
     def _is_superseded(self, what: What, id: str, file: Path) -> bool:
         """Return whether a definition in HCL has a copy in JSON or TOML, which earlier releases needed."""
         earlier = self.files.get(f"{what} {id}", file)
-        if file.suffix != ".hcl" or earlier.suffix == ".hcl":
+        if file.suffix.lower() != ".hcl" or earlier.suffix.lower() == ".hcl":
             return False
         self.warn(f"in {file}: ignored {what} {quote(id)}, because {earlier} also defines it")
         return True

@@ -102,7 +102,7 @@ class ConfigFiles:
 
         keys = find_serf_keys(text)
         advice = f"convert it with `shoal config import {shlex.quote(str(file))}`"
-        if keys & SERF_ONLY or (keys and file.suffix not in CONSUL_SUFFIXES):
+        if keys & SERF_ONLY or (keys and file.suffix.lower() not in CONSUL_SUFFIXES):
             raise SerfFile(f"{file} is a Serf configuration: {advice}")
         if keys:
             self.definitions.warn(f"if {file} is a Serf configuration, {advice}")

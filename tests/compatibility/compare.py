@@ -42,7 +42,7 @@ def _broken_calls(before: dict[str, Any], now: dict[str, Any]) -> Iterator[str]:
             yield f"*{one.name} is gone"
         if one.kind in NAMED and (same is None or same.kind not in NAMED):
             yield f"{one.name} is no longer a keyword"
-        is_private = one.name.startswith("_")
+        is_private = one.name == "_recording"  # only `simulate` passes it to `Result`
         if (
             one.kind in POSITIONAL
             and not is_private

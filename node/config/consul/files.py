@@ -63,7 +63,7 @@ def _parse(text: str, file: Path) -> dict[str, Any]:
         except ValueError as error:
             line = str(error).partition(":")[0]  # the rest quotes the file, perhaps at a secret
             raise ConfigError(f"in {file}: invalid HCL on {line}: `consul validate` shows the details") from None
-    if file.suffix == ".hcl":  # HCL's parser of JSON allows a trailing comma
+    if file.suffix.lower() == ".hcl":  # HCL's parser of JSON allows a trailing comma
         text = _STRING_OR_TRAILING_COMMA.sub(lambda found: found[1] or " ", text)
     try:
         return read_consul_file(text, file)

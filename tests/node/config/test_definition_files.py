@@ -341,3 +341,10 @@ def test_named_file_may_have_an_uppercase_extension(tmp_path, name, text):
     (tmp_path / name).write_text(text)
     config = load_config({"config": str(tmp_path / name)}, {"HOME": "/h"})
     assert [service.name for service in config.definitions.services] == ["web"]
+
+
+@pytest.mark.parametrize("name", ["site.json", "site.JSON"])
+def test_keys_that_serf_shares_are_accepted_whatever_the_case_of_the_extension(tmp_path, name):
+    (tmp_path / name).write_text('{"node_name": "a", "log_level": "info", "retry_join": ["a"]}')
+    config = load_config({"config": str(tmp_path / name)}, {"HOME": "/h"})
+    assert not config.definitions.services
