@@ -170,7 +170,7 @@ class _Reader:
 
     async def _look_up_entry(self, entry: Entry, flags: object) -> dict[str, Lookup]:
         """Ask DNS at every sample, and the other front ends if its response or the node's doubts have changed."""
-        key = (await self._machine.resolve(entry.dns_name), flags)
+        key = (await self._resolve(entry.dns_name), flags)
         if entry not in self._entry_lookups or self._entry_lookups[entry][0] != key:
             self._entry_lookups[entry] = (key, await look_up_entry(self, entry))
         return self._entry_lookups[entry][1]
@@ -209,7 +209,7 @@ class _Reader:
     async def _look_up(self, service: str) -> dict[str, Lookup]:
         names = [f"{service}.service.consul", *(dns_names(service, self._datacenters) if self._has_datacenters else ())]
         # The header has the response code and the number of records, and is much cheaper to compare than they are.
-        headers = [(await self._machine.resolve(name))[:DNS_HEADER_SIZE] for name in names]
+        headers = [(await self._resolve(name))[:DNS_HEADER_SIZE] for name in names]
         # With two other datacenters, a lookup can move from one to the other without changing its header.
         source = (await execute_query(self, service))[1] if self._datacenters == DATACENTERS else None
         instances = await self._instances(service)
@@ -235,7 +235,10 @@ class _Reader:
         return await _unless_waiting(self._machine.consul(target), WOULD_WAIT)
 
     async def dig(self, name: str) -> DnsReply:
-        return await self._machine.dig(name)
+        return await _unless_waiting(self._machine.dig(name), DnsReply("SERVFAIL", []))
+
+    async def _resolve(self, name: str) -> bytes:
+        return await _unless_waiting(self._machine.resolve(name), b"")
 
     async def _instances(self, service: str) -> list[EmbeddedInstance] | None:
         with suppress(TimeoutError):
