@@ -201,6 +201,9 @@ groups:
             or (
               avg_over_time(shoal:service_suspect[10m]) > 0.6
               and min_over_time(shoal:service_down_votes[10m]) < 1
+              unless on (job, cluster, datacenter, service) sum without (health) (
+                max_over_time(shoal:service_instances{health=~"passing|warning"}[10m])
+              ) == 0
               unless on (job, cluster, datacenter, service)
               last_over_time(shoal:firing_alerts{alertname="ShoalServiceDown"}[10m])
               unless on (job, cluster) last_over_time(shoal:firing_alerts{alertname="ShoalPartition"}[10m])
