@@ -65,7 +65,7 @@ async def test_seeds_do_not_bring_back_a_node_that_left(tmp_path: Path) -> None:
         await node.replace_seeds([str(NOBODY)])
         with trio.fail_after(DONE_WITHIN_S):
             await node.leave(stay=True)
-            assert await node.seeds._settle(str(NOBODY))
+            assert await node.seeds._settle(str(NOBODY), members=())
             assert node.is_leaving
             await node.join([str(NOBODY)])
         assert not node.is_leaving

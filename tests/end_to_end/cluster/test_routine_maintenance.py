@@ -19,6 +19,8 @@ pytestmark = pytest.mark.end_to_end
 
 NAMES = ["n1", "n2", "n3", "n4", "n5"]
 DOWNTIME_S = 5
+STOP_GRACE_S = 20
+"""On a saturated machine a start takes six seconds, which with the downtime would exceed the default of ten."""
 TIMEOUT_S = 60
 DELAYED_AGENT = """
 import os, time, shoal.agent.dns, shoal.agent.http, shoal.agent.run, shoal.cli.agent
@@ -94,7 +96,7 @@ def wait_for_servers(agents, disk):
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path, ("--profile", "lan"))
+    cluster = Cluster(tmp_path, ("--profile", "lan", "--stop-grace", f"{STOP_GRACE_S}s"))
     yield cluster
     cluster.take_down()
 
