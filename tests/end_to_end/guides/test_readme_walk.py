@@ -127,6 +127,8 @@ def test_quickstart_commands_print_the_documented_output(tmp_path: Path) -> None
                 name, _, value = here(command).removeprefix("export ").partition("=")
                 environ[name] = value
                 continue
+            if command == "shoal members":  # a reader takes longer to change terminals than ant to probe bee
+                wait_until("ant has probed bee", lambda: _has_round_trip("bee", environ), PATIENCE_S)
             terminal = Terminal(here(command), tmp_path, environ)
             running.append(terminal)
             if command.startswith("shoal init"):
@@ -138,6 +140,11 @@ def test_quickstart_commands_print_the_documented_output(tmp_path: Path) -> None
     finally:
         for terminal in reversed(running):
             terminal.end()
+
+
+def _has_round_trip(name: str, environ: dict[str, str]) -> bool:
+    printed = subprocess.check_output(["shoal", "members", "--json", "--name", name], env=environ)
+    return any(row.get("rtt_s") is not None for row in json.loads(printed))
 
 
 @pytest.mark.smoke
