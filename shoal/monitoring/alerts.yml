@@ -150,7 +150,11 @@ groups:
               and shoal:cluster_scraped offset 45s == 0
               and min by (job, cluster) ((count_over_time(up[110s]) - sum_over_time(up[110s])) and shoal:up) >= 2
             )
-            or (max_over_time(shoal:cluster_scraped[2m]) == 0 and shoal:cluster_scraped offset 2m == 0)
+            or (
+              shoal:cluster_scraped == 0
+              and shoal:cluster_scraped offset 2m == 0
+              and max_over_time(shoal:cluster_scraped[2m]) == 0
+            )
           )
           unless min by (job, cluster) (last_over_time(shoal_in_maintenance[1h])) == 1
           or ignoring (alertname) (

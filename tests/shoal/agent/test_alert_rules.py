@@ -233,6 +233,7 @@ SCENARIOS = {
 TARGETS = {
     "never any target": ([], {"ClusterNotScraped": "01"}),
     "cold start": (series("up", ".1"), {}),
+    "cold start with a cluster label": (series("up", ".1", cluster="east"), {}),
     "job has another name": (series("up", "1", job="agents") + series("shoal_awareness", "0", job="agents"), {}),
     "job with another name fails": (
         series("up", "110", job="agents") + series("shoal_awareness", "00.", job="agents"),
