@@ -7,10 +7,10 @@ from shoal.benchmarks.discovery import calls
 from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS, TINY_CATALOG
 from shoal.benchmarks.discovery.reads import INTERFACES, measure_reads
 from shoal.benchmarks.release import trees_with_release
-from shoal.benchmarks.report.pages import render_blocks
 from shoal.benchmarks.report.parts import PARTS
-from shoal.benchmarks.report.results import read_results
-from shoal.simulations.machine import ROOT, this_machine
+from shoal.benchmarks.report.summary import render_summary
+from shoal.benchmarks.report.tables import build_tables
+from shoal.simulations.machine import this_machine
 from tests.clients.client_process import find_program
 
 pytestmark = [pytest.mark.long, pytest.mark.end_to_end]
@@ -25,7 +25,8 @@ def test_tiny_run_fills_the_table():
     )
     assert readings["shoal: restart"].at_most == pytest.approx(0.35 * readings["0.3.0: restart"].median, rel=0.001)
     assert readings["shoal: restart wrong"].median == readings["shoal: newcomer wrong"].median == 0
-    assert "|  | Shoal | Consul |\n" in render_blocks(read_results(ROOT) | {"discovery": part})["discovery"]
+    assert "Reads of a service" in render_summary({"discovery": part}, "consul")
+    assert "|  | Shoal | Consul |\n" in build_tables({"discovery": part})["discovery"].render("discovery")
 
 
 def test_scrape_measures_the_previous_release_too():

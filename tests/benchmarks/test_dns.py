@@ -2,10 +2,10 @@
 
 import pytest
 
-from shoal.benchmarks.report.pages import render_blocks
 from shoal.benchmarks.report.parts import PARTS
-from shoal.benchmarks.report.results import read_results
-from shoal.simulations.machine import ROOT, this_machine
+from shoal.benchmarks.report.summary import render_summary
+from shoal.benchmarks.report.tables import build_tables
+from shoal.simulations.machine import this_machine
 from tests.clients.client_process import find_program
 
 
@@ -20,4 +20,5 @@ def test_tiny_run_fills_the_table():
         assert ours.median > 0
         assert ours.at_most == pytest.approx(ratio * theirs.median, rel=0.001)
     assert part.readings["shoal: flood rate"].median > 0
-    assert part.command in render_blocks(read_results(ROOT) | {"dns": part})["dns"]
+    assert "CPU per DNS query" in render_summary({"dns": part}, "consul")
+    assert part.command in build_tables({"dns": part})["dns"].render("dns")
