@@ -67,6 +67,24 @@ def test_messages_and_queries_arrive(limit, condition):
     assert len(one.engine.tunnels) == len(other.engine.tunnels) == 0
 
 
+@pytest.mark.parametrize("is_outbound", [False, True])
+def test_stalled_tunnel_is_replaced(monkeypatch, is_outbound):
+    """After seven losses of one segment, TCP holds back the rest of that stream for 25 s."""
+    world, (one, other, _) = cluster(3, ObjectTransport)
+    world.network.limit_size([one], [other], 0)
+    world.messaging.send(one, other, 8, SOON_S)
+    world.run(SOON_S)
+    assert one.engine.tunnels.is_open(other.id)
+
+    stalls = {one if is_outbound else other: 25.0}
+    delay_s = world.network.stream_delay_s
+    monkeypatch.setattr(world.network, "stream_delay_s", lambda *ends: stalls.pop(ends[0], 0.0) + delay_s(*ends))
+    message = world.messaging.send(one, other, 65_536, 20.0)
+    world.run(15.0)
+    assert not stalls
+    assert message.is_acknowledged
+
+
 @pytest.mark.slow
 def test_member_without_udp_reaches_more_members_than_it_has_tunnels():
     world, (host, *others) = cluster(50, ObjectTransport)

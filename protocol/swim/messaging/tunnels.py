@@ -4,11 +4,15 @@ A tunnel is dialed when there is something to send to a member whose path `Datag
 it, until it has been idle for `IDLE_S` or the path has recovered. It is as unreliable as a datagram: packets are lost
 when it closes or cannot be opened, and transfers and event repair retransmit as usual.
 
+A tunnel that brings no response for `IDLE_S` is closed too, unless its peer may be behind. After a few losses of one
+segment, TCP's backoff holds up the whole stream for far longer than it takes to dial another.
+
 Probes and gossip never use a tunnel, so the failure detector keeps testing the real path.
 """
 
 from collections import deque
 from dataclasses import dataclass, field
+from math import inf
 
 from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
@@ -52,6 +56,8 @@ class _Tunnel:
     address: Address | None = None
     """The address that this node dialed, or None if the peer dialed."""
     is_open: bool = False
+    unanswered_since: float = inf
+    """The time of the first packet that was sent after the last one arrived."""
     queue: deque[Packet] = field(default_factory=lambda: deque(maxlen=QUEUED_MAX))
 
 
@@ -107,6 +113,7 @@ class Tunnels:
 
     def _write(self, now: float, tunnel: _Tunnel, packet: Packet) -> None:
         tunnel.used_at = now
+        tunnel.unanswered_since = min(tunnel.unanswered_since, now)
         self._context.counters.packets_tunneled += 1
         self._context.emit(StreamSend(tunnel.stream, TunnelPacket(packet)))
 
@@ -171,16 +178,19 @@ class Tunnels:
         if not all(isinstance(one, _Carried) for one in message.packet.messages):
             raise MalformedMessage("a tunnel carries only packets of facts, user events and transfers")
         tunnel.used_at = now
+        tunnel.unanswered_since = inf
         self._preferred.setdefault(tunnel.peer, tunnel)
         return tunnel.peer, message.packet
 
     def handle_timer(self, now: float, stream: int) -> None:
-        """Close a tunnel if it is idle."""
+        """Close a tunnel if it is idle or stalled."""
         tunnel = self._streams[stream]
-        if now >= tunnel.used_at + IDLE_S:
+        stalled_since = inf if self.may_be_behind(now, tunnel.peer) else tunnel.unanswered_since
+        due = min(tunnel.used_at, stalled_since) + IDLE_S
+        if now >= due:
             self._close(tunnel)
         else:
-            self._context.timers.arm(tunnel.used_at + IDLE_S, Timer.TUNNEL, stream)
+            self._context.timers.arm(due, Timer.TUNNEL, stream)
 
     def handle_alive(self, now: float, id: MemberId) -> None:
         """Close the tunnels to an earlier process of a member."""
