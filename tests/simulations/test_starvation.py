@@ -26,6 +26,14 @@ def test_starved_member_catches_up_without_a_false_verdict(nodes, options):
     assert max(node.longest_busy_s for node in run.nodes) > 10, "it was never far behind"
 
 
+def test_starved_relay_does_not_blame_the_members_whose_acks_it_has_not_read():
+    """This seed starves a member that forwards facts to a dozen others."""
+    scenario = SCENARIOS["starved_member"]
+    run = Run(scenario.plan(6, 75, {}), scenario)
+    assert run.carry_out("").violations == ()
+    assert not any(node.engine.counters.packets_tunneled for node in run.nodes)
+
+
 def pause_until_suspected(world, node):
     while not any(changes(observer, ChangeKind.SUSPECT, node) for observer in world.nodes):
         world.pause(node, 0.2)
