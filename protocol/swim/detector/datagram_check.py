@@ -25,7 +25,7 @@ take a tunnel without waiting for the verdict.
 
 A member that is merely behind looks like a faulty path, and a round adds ten datagrams to its queue. So a round whose
 small pings are all late is the last, and a member that is accused or has just refuted must first answer one small ping
-in time. To a node that is behind itself, every path looks faulty, so it starts no size test until it has caught up.
+in time.
 """
 
 from dataclasses import dataclass
@@ -152,7 +152,7 @@ class DatagramCheck:
         context = self._context
         check = self._underway.get(id)
         address = context.address(id)
-        if address is None or context.is_behind(now) or not self._may_check(id):
+        if address is None or not self._may_check(id):
             return
         if id in context.paths:
             self.recheck(now, id)
