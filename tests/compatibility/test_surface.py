@@ -1,12 +1,14 @@
 """Nothing that a release offered has disappeared."""
 
 import json
+import re
 import sys
 from pathlib import Path
 
 import pytest
 
 from tests.compatibility.compare import losses
+from tests.support import ROOT
 from tests.support.programs import run
 
 HERE = Path(__file__).parent
@@ -35,6 +37,16 @@ def test_released_surface_is_still_there(surface, release, title):
     """A failure here calls for an alias, never for a new recording."""
     lost = losses(RELEASES[release][title], surface[title])
     assert {name: why for name, why in lost.items() if name not in KNOWN_LOSSES.get((release, title), ())} == {}
+
+
+@pytest.mark.smoke
+@pytest.mark.end_to_end
+def test_documented_python_names_are_recorded(surface):
+    """A module that is left out of the recording could change unnoticed after its release."""
+    reference = "".join(page.read_text() for page in ROOT.glob("docs/python*.md"))
+    documented = set(re.findall(r"^::: (\S+)", reference, re.MULTILINE))
+    documented.remove("shoal.embedding.cluster.BaseCluster")  # the pages show its docstring, but not its name
+    assert documented - surface["python"].keys() == set()
 
 
 def function(*parameters, is_async=False):
