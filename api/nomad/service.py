@@ -69,6 +69,8 @@ class ServiceRoutes(Handlers):
 
         def build() -> Steps[Built]:
             tags = yield from self._tags_in(query)
+            if tags.has_only_agents:
+                require_contact(request, self._facade.catalog)
             if not (tags and _is_default_namespace(query)):
                 return [], ""
             named = yield from tags.in_order()

@@ -20,7 +20,7 @@ from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import indexed_service_shape, instance_shape, node_shape
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_sync
+from shoal.api.http.blocking import require_contact, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
@@ -66,6 +66,8 @@ class CatalogRoutes(Handlers):
 
         def build(directory: Directory) -> Steps[JsonObject]:
             tags = yield from directory.services(keep if options.filter_text else None)
+            if tags.has_only_agents:
+                require_contact(request, self._facade.catalog, options.datacenter)
             return JsonObject((name, JsonList(held)) for name, held in (yield from tags.in_order()))
 
         return Listing(watches, ("services",), build, {}, may_be_cached=True), options

@@ -25,7 +25,8 @@ PROVIDERS = {
     "nomad-watch": ("nomad", "watch=true"),
 }
 TAGS = ["traefik.enable=true", "traefik.http.routers.web.rule=PathPrefix(`/`)"]
-PAUSE_S = 4.0
+PAUSE_S = 9.0
+"""The restarted agent gives up on its paused peers after about 4 s, and Traefik then queries its partial view."""
 REACTION_S = 1.0
 """Time for Traefik to poll and to apply a new configuration."""
 
@@ -88,8 +89,8 @@ def test_route_follows_registrations(provider, tmp_path):
 def test_no_404_during_restarts_and_no_502_after_a_failure(provider, tmp_path):
     find_program("traefik")
     consul_http = ("--consul-http", f"127.0.0.1:{free_port()}")
-    with running_consul_cluster(tmp_path, 2) as cluster, backend("a") as a, ExitStack() as doomed:
-        peer, agent = cluster.agents
+    with running_consul_cluster(tmp_path, 3, "--offer-metrics") as cluster, backend("a") as a, ExitStack() as doomed:
+        peer, bystander, agent = cluster.agents  # a node that loses its only peer would trust its empty catalog
 
         def start():
             agent.start(*consul_http, join=[peer.gossip])
@@ -108,20 +109,22 @@ def test_no_404_during_restarts_and_no_502_after_a_failure(provider, tmp_path):
                     agent.wait_end()
                     if pause_s:
                         peer.send_signal(signal.SIGSTOP)
+                        bystander.send_signal(signal.SIGSTOP)
                     try:
                         start()
                         time.sleep(pause_s)
                     finally:
                         peer.send_signal(signal.SIGCONT)
+                        bystander.send_signal(signal.SIGCONT)
                     wait_ready()
                     time.sleep(2 * REACTION_S)
-                third = cluster.spawn()
-                third.wait_listening()
-                offer(third, doomed.enter_context(backend("b")))
+                newcomer = cluster.spawn()
+                newcomer.wait_listening()
+                offer(newcomer, doomed.enter_context(backend("b")))
                 wait_until("Traefik uses both backends", lambda: restarts["b"], 60)
-            third.kill()
+            newcomer.kill()
             doomed.close()
-            wait_until("the node is listed as failed", lambda: agent.sees(third.name, "failed"))
+            wait_until("the node is listed as failed", lambda: agent.sees(newcomer.name, "failed"))
             time.sleep(REACTION_S)
             with traffic(port) as after_failure:
                 time.sleep(REACTION_S)
