@@ -63,6 +63,8 @@ class NodeList:
         """External nodes by lowercase name."""
         self._name_holders: dict[str, MemberId] = {}
         """The members that are listed without a suffix."""
+        self._own_names: dict[MemberId, str] = {}
+        """The name in each member's record at its last comparison. One that is not listed can own a name too."""
         self._compare_all()
 
     def is_held_back(self, id: MemberId) -> bool:
@@ -120,11 +122,10 @@ class NodeList:
         for id in ids:  # grows: one message can rename several members, whose own events come later
             before = self.members.get(id)
             now = self._read_member(id)
-            member = self._membership.get(id)
             if before == now and id != subject:
                 continue
-            names = {one.own_name for one in (before, now) if one} | ({member.record.name} if member else set())
-            for name in sorted(names):  # when a member takes or releases a name, another may gain or lose a suffix
+            # When a member takes or releases a name, another may gain or lose a suffix.
+            for name in self._update_own_name(id):
                 for other in (self._name_holders.get(name), self._membership.names.holder(name)):
                     if other is not None and other not in seen:
                         seen.add(other)
@@ -132,13 +133,22 @@ class NodeList:
             if before != now:
                 self._replace_member(id, before, now)
 
+    def _update_own_name(self, id: MemberId) -> list[str]:
+        """Store the name in a member's record, and return its former and current names."""
+        former = self._own_names.pop(id, None)
+        if (member := self._membership.get(id)) is not None:
+            self._own_names[id] = member.record.name
+        current = self._own_names.get(id)
+        return sorted({name for name in (former, current) if name is not None})
+
     def rebuild(self) -> None:
         """Compare all members with their listings, and wake every blocking query."""
         self._compare_all()
         self._listings.topics.touch_all()
 
     def _compare_all(self) -> None:
-        for id in dict.fromkeys((*self.members, *(member.id for member in self._membership))):
+        self._own_names = {member.id: member.record.name for member in self._membership}
+        for id in dict.fromkeys((*self.members, *self._own_names)):
             before = self.members.get(id)
             now = self._read_member(id)
             if before != now:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Any, cast
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.node_list import NodeList
@@ -83,6 +83,9 @@ TOPICS: tuple[Topic, ...] = (
 @pytest.mark.slow
 @settings(max_examples=examples(200), deadline=None)
 @given(ACTS)
+@example([("leave", 2, "n2"), ("fail", 1), ("member", 2, "N2", {})])
+@example([("leave", 2, "n2"), ("fail", 1), ("leave", 2, "N2")])
+@example([("leave", 2, "n2"), ("fail", 1), ("forget", 2)])
 def test_incremental_indexes_match_a_full_comparison(acts: list[tuple[Any, ...]]) -> None:
     harness = CatalogHarness()
     catalog, plain = harness.catalog, PlainCatalog(harness)
