@@ -28,7 +28,7 @@
 # make deb      build dist/shoal_VERSION_ARCH.deb; see deploy/README.md
 # make check-costs
 #               compare instruction and call counts with benchmarks/baseline.json
-# make release  run every test, a campaign and the benchmark limits, then build dist/; takes about 90 minutes
+# make release  run every test, a campaign and the benchmark limits, then build dist/; takes over two hours
 #
 # `make up`, `make test` and `make test-slow` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python
 # selects the interpreter.
