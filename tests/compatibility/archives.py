@@ -2,11 +2,9 @@
 
 import json
 import tarfile
-from pathlib import Path
 
 from shoal.simulations.processes.agent_process import run_shoal
-
-RELEASED = Path(__file__).with_name("released")
+from tests.compatibility.recordings import RELEASED
 
 
 def unpack(release, source, agent, directory):

@@ -571,21 +571,26 @@ def using(checkout: Path) -> Iterator[None]:
         yield
 
 
-def main() -> None:
-    """Write the surface of the checkout to the file, one name per line."""
-    checkout, file = (Path(argument).resolve() for argument in sys.argv[1:])
-    with using(checkout):
-        surface = {"commands": record_commands()}
-        surface["settings"], surface["variables"] = record_settings()
-        surface |= record_agents(surface["commands"])
-        surface["python"] = record_python()  # last: it starts threads, and a fork needs a process without any
+def format_surface(surface: dict[str, Section]) -> str:
+    """Return a surface as JSON, with one name per line."""
     sections = [
         f"{json.dumps(title)}: {{\n"
         + ",\n".join(f"{json.dumps(name)}: {json.dumps(detail)}" for name, detail in sorted(section.items()))
         + "\n}"
         for title, section in surface.items()
     ]
-    file.write_text("{\n" + ",\n".join(sections) + "\n}\n")
+    return "{\n" + ",\n".join(sections) + "\n}\n"
+
+
+def main() -> None:
+    """Write the surface of the checkout to the file."""
+    checkout, file = (Path(argument).resolve() for argument in sys.argv[1:])
+    with using(checkout):
+        surface = {"commands": record_commands()}
+        surface["settings"], surface["variables"] = record_settings()
+        surface |= record_agents(surface["commands"])
+        surface["python"] = record_python()  # last: it starts threads, and a fork needs a process without any
+    file.write_text(format_surface(surface))
 
 
 if __name__ == "__main__":

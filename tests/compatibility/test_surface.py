@@ -8,16 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.compatibility.compare import losses
+from tests.compatibility.recordings import KNOWN_LOSSES, new_entries, read_recordings
 from tests.support import ROOT
 from tests.support.programs import run
 
 HERE = Path(__file__).parent
-RELEASES = {file.stem: json.loads(file.read_text()) for file in sorted((HERE / "released").glob("*.json"))}
+RELEASES = read_recordings()
 SECTIONS = [(release, title) for release, surface in RELEASES.items() for title, names in surface.items() if names]
-KNOWN_LOSSES = {
-    # The histogram of 0.1.0-build2 has this name, and one name cannot have two types. See docs/older-releases.md.
-    ("0.1.0-build1", "metrics"): {f"shoal_probe_rtt_seconds{label}" for label in ("", "{id}", "{member}")},
-}
 
 
 @pytest.fixture(scope="module")
@@ -47,6 +44,25 @@ def test_documented_python_names_are_recorded(surface):
     documented = set(re.findall(r"^::: (\S+)", reference, re.MULTILINE))
     documented.remove("shoal.embedding.cluster.BaseCluster")  # the pages show its docstring, but not its name
     assert documented - surface["python"].keys() == set()
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_recording_repeats_no_earlier_entry(release):
+    """`recordings` has the command that reduces the output of `record`."""
+    assert new_entries(release, RELEASES[release], RELEASES) == RELEASES[release]
+
+
+def test_release_stores_every_entry_that_no_earlier_release_checks():
+    excused = "shoal_probe_rtt_seconds{id}"
+    recordings = {
+        "0.1.0-build1": {"metrics": {excused: "label", "kept": "gauge", "changed": "gauge", "restored": "gauge"}},
+        "0.9.0": {"metrics": {"restored": "counter"}, "settings": {"in another section": "gauge"}},
+        "0.11.0": {"metrics": {"new": "gauge"}},
+    }
+    added = {excused: "label", "changed": "counter", "in another section": "gauge", "new": "gauge"}
+    surface = {"metrics": added | {"kept": "gauge", "restored": "counter"}}
+    assert new_entries("0.10.0", surface, recordings) == {"metrics": added}
+    assert new_entries("0.10.0", {"metrics": {"restored": "gauge"}}, recordings) == {"metrics": {}}
 
 
 def function(*parameters, is_async=False):
