@@ -1,6 +1,6 @@
 """The data of a released cluster member opens whole.
 
-`write_member`, `write_tls` and `write_catalog` describe the archives.
+`write_member`, `write_tls`, `write_catalog` and `write_records` describe the archives.
 """
 
 import socket
@@ -26,12 +26,15 @@ from tests.compatibility.write_member import (
     peer_states,
     tokens,
 )
+from tests.compatibility.write_records import records
 from tests.compatibility.write_tls import served_certificate
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
 DOWNTIME_S = 60
+FORGOTTEN_S = 3_600
+"""After this long, no node lists a failed ephemeral member, so only the records describe its losses."""
 RENEWAL_DUE_S = 16 * 86_400
 SHOAL_IN_THE_PAST = """
 import time
@@ -109,7 +112,7 @@ def check_join_tokens_are_redeemed(agent, secrets):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
     """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -132,7 +135,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -152,7 +155,7 @@ def test_spooled_entries_join_the_journal_once(tmp_path, release):
             agent.kill()
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
     """Without `state.db`, only `inherited.json` has the region and requires a token."""
     agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
@@ -170,7 +173,7 @@ def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_peer_states_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(f"{release}-member", source, agent, tmp_path)
@@ -196,7 +199,7 @@ def tls_cluster(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory"])
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_stored_certificates_are_served(tls_cluster, tmp_path):
     """The host starts first, so it has no signer to ask."""
     signer, host, expected = tls_cluster
@@ -209,7 +212,7 @@ def test_stored_certificates_are_served(tls_cluster, tmp_path):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_stored_ca_renews_the_certificates(tls_cluster, tmp_path):
     signer, host, expected = tls_cluster
 
@@ -252,17 +255,82 @@ def wait_served(agent, read, expected):
 
 
 @pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
-@pytest.mark.parametrize("release", ["0.6.0"])
-def test_stored_external_nodes_and_losses_are_served(two_sites):
+@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
+def test_stored_external_nodes_and_losses_are_served(two_sites, release):
     """The stale agent starts first, to show that it has what n1's stored deregistration and dismissal must override."""
     cluster, expected = two_sites
     assert (set(expected["east"]), set(expected["west"]), expected["lost"]) == ({"printer", "db1"}, {"db1"}, ["queue"])
     stale = cluster.agent("stale")
     stale.start()
     wait_served(stale, lambda get: "scanner" in external_instances(get, "east"), True)
-    wait_served(stale, lost_services, ["cache"])
+    # A member of 0.6.0 stores only its own losses.
+    wait_served(stale, lost_services, ["cache"] if release == "0.6.0" else ["cache", "queue"])
     for _ in range(2):
         cluster.take_down()
         cluster.start_made()
         for agent in cluster.agents:
             wait_served(agent, catalog, expected)
+
+
+@pytest.fixture
+def survivors(tmp_path, release, source, later_s):
+    """Yield the cluster of a `write_records` archive, not yet started, and `expected.json`."""
+    cluster = Cluster(tmp_path, ("--profile", "local", "--consul-http", "127.0.0.1:0"))
+    for name in ("n1", "stale"):
+        cluster.make(name)
+    expected = unpack(f"{release}-records", source, cluster.seed, tmp_path)
+    with silent_peers("n1"):  # every agent gets a new address
+        for agent in cluster.agents:
+            set_clock_back(agent, expected["killed_at"] + later_s)
+        try:
+            yield cluster, expected
+        finally:
+            cluster.take_down()
+
+
+@pytest.mark.parametrize(
+    ("source", "later_s"),
+    [
+        ("data directory", FORGOTTEN_S),
+        pytest.param("data directory", 0, marks=pytest.mark.long),
+        pytest.param("backup", FORGOTTEN_S, marks=pytest.mark.long),
+    ],
+)
+@pytest.mark.parametrize("release", ["0.7.0"])
+def test_stored_records_outlive_their_authors(survivors):
+    """The stale agent starts first, to show that it has what n1's tombstones, horizon and dismissal must override."""
+    cluster, expected = survivors
+    current, outdated = expected["n1"], expected["stale"]
+    assert {kind: set(current[kind]) for kind in current} == {
+        "external": {"printer"},
+        "lost_at": {"queue", "web", "worker"},
+        "expectations": {"api", "job-*", "pg"},
+    }
+    assert {kind: outdated[kind].keys() - current[kind].keys() for kind in outdated} == {
+        "external": {"copier", "scanner"},
+        "lost_at": {"cache"},
+        "expectations": {"ftp"},
+    }
+
+    def records_with_n1_times(get):
+        """Each member dates a failure or a leave by itself, and a newcomer may get either copy."""
+        found = records(get)
+        for name, lost_at in current["lost_at"].items():
+            if found["lost_at"].get(name) == outdated["lost_at"][name]:
+                found["lost_at"][name] = lost_at
+        return found
+
+    stale = cluster.agent("stale")
+    stale.start()
+    wait_served(stale, records, outdated)
+
+    for _ in range(2):
+        cluster.take_down()
+        cluster.start_made()
+        for agent in cluster.agents:
+            wait_served(agent, records_with_n1_times, current)
+
+    newcomer = cluster.make("newcomer")
+    newcomer.command = stale.command
+    newcomer.start(join=[stale.gossip])
+    wait_served(newcomer, records_with_n1_times, current)
