@@ -131,7 +131,7 @@ INTEROP_TESTS := \
     tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
     tests/end_to_end/discovery/test_dns_clients.py::test_dig \
     tests/platforms/test_dependencies.py::test_wheel_works_with_the_newest_releases
-PREVIOUS_RELEASE := 0.6.0
+PREVIOUS_RELEASE := 0.7.0
 ROLLING_UPGRADE := tests/compatibility/test_upgrade_in_turn.py::test_members_stay_healthy_throughout_a_rolling_upgrade
 MIXED_VERSION_TESTS := \
     "$(ROLLING_UPGRADE)[$(PREVIOUS_RELEASE)]" \
@@ -170,7 +170,7 @@ test-programs: setup
 # Upgrades from the last two releases. `make test-packages` adds the earlier ones.
 test-host: export SHOAL_PACKAGES = 1
 test-host: setup
-	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py -k "not 0.2.0 and not 0.3.0 and not 0.4.0"
+	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py -k "not 0.2.0 and not 0.3.0 and not 0.4.0 and not 0.5.0"
 
 test-long: export SHOAL_PACKAGES = 1
 test-long: export SHOAL_EXAMPLES ?= 3

@@ -31,12 +31,12 @@ def test_tiny_run_fills_the_table():
 
 def test_scrape_measures_the_previous_release_too():
     readings = PARTS["scrape"].measure(this_machine(), is_tiny=True).readings
-    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.6.0") for key, _, _ in SCRAPE_ROWS}
+    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.7.0") for key, _, _ in SCRAPE_ROWS}
     assert readings["shoal: 20 services largest size"].median > readings["shoal: 20 services smallest size"].median
 
 
 def test_reads_cover_every_interface_of_both_trees(tmp_path):
-    trees = trees_with_release("0.6.0", tmp_path)
+    trees = trees_with_release("0.7.0", tmp_path)
     samples = measure_reads(tmp_path / "reads", trees, TINY_CATALOG, 1)
     expected = {f"{interface} {kind}" for interface in INTERFACES for kind in ("first", "again")}
     assert {name: set(own) for name, own in samples.items()} == dict.fromkeys(trees, expected)

@@ -16,7 +16,8 @@ from tools.pages.metrics_page import RULES
 
 pytestmark = pytest.mark.slow
 
-PREVIOUS_RELEASE = "0.6.0"
+RELEASES = ("0.6.0", "0.7.0")
+"""The last release whose rules derive their own verdicts instead of reading the agents', and the previous release."""
 EVALUATION_S = 15
 FIRING = 'ALERTS{alertstate="firing"}'
 
@@ -65,12 +66,13 @@ def replay(directory, outage, rule_files):
 
 @pytest.mark.parametrize("name", OUTAGES)
 def test_outage_raises_its_alerts_and_no_other(tmp_path, name):
-    """The rules of the previous release must raise the same, because users upgrade their agents first."""
+    """The rules of earlier releases must raise the same, because users upgrade their agents first."""
     rule_files = [RULES]
-    if is_in_history(PREVIOUS_RELEASE):
-        shown = programs.run("git", "show", f"{commit_of(PREVIOUS_RELEASE)}:shoal/monitoring/alerts.yml", cwd=ROOT)
-        rule_files.append(tmp_path / "previous.yml")
-        rule_files[-1].write_text(shown.stdout)
+    for release in filter(is_in_history, RELEASES):
+        shown = programs.run("git", "show", f"{commit_of(release)}:shoal/monitoring/alerts.yml", cwd=ROOT)
+        if shown.stdout != RULES.read_text():
+            rule_files.append(tmp_path / f"{release}.yml")
+            rule_files[-1].write_text(shown.stdout)
     replay(tmp_path, OUTAGES[name], rule_files)
 
 
