@@ -158,6 +158,10 @@ class LossMarks:
         await self._state.flush("the lost service was retired")
         return True
 
+    def can_retire(self, text: str) -> bool:
+        """Return whether `retire` would find a lost service."""
+        return bool(self._find_lost(text, self._local()) or self._find_lost(text, self._without_agents()))
+
     def _find_lost(self, text: str, losses: list[Loss]) -> list[Loss]:
         """Return all losses of the services that a text names, and that have no instance to stand in for one."""
         names = {loss.service for loss in losses if text == loss.instance_id or text.lower() == loss.service}

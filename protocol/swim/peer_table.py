@@ -201,6 +201,10 @@ class PeerTable:
         """When the longest current wait for a peer's facts began."""
         return next(iter(self._awaited_at.values()), inf)
 
+    def awaited_by(self, at: float) -> list[MemberId]:
+        """Return the AWAITED peers whose wait began no later than some time."""
+        return [id for id, since in self._awaited_at.items() if since <= at]
+
     def lookup_wait_s(self, now: float) -> float:
         """Return for how much longer a lookup may wait for a peer's facts, rather than fail."""
         latest_at = next(reversed(self._awaited_at.values()), -inf)
