@@ -9,6 +9,7 @@ from shoal.node.cluster.revoker import NotActive, NotKept
 from shoal.node.messaging.values import QueryClosed, SendFailed, TooManyQueries, UnknownMember, UnsupportedMember
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.tokens import LastAdminToken
+from shoal.node.view.completeness import CatalogUnavailable
 from shoal.protocol.error import Backpressure, InvalidRequest
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.rekey.rotation import RotationIncomplete
@@ -18,6 +19,7 @@ __all__ = [
     "AlreadyMember",
     "Backpressure",
     "CannotDeleteLocal",
+    "CatalogUnavailable",
     "InvalidRequest",
     "InvitationFailed",
     "LastAdminToken",

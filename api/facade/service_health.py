@@ -12,9 +12,7 @@ from typing import Final, NamedTuple, Self
 from shoal.api.facade.catalog import CatalogNode, Offer
 from shoal.node.runtime.scheduler import Steps, sort
 from shoal.protocol.catalog.check import Check, CheckStatus
-from shoal.protocol.catalog.dns import AGENT_SERVICE
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
-from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
 
 SEVERITIES: Final = (CheckStatus.PASSING, CheckStatus.WARNING, CheckStatus.CRITICAL)
@@ -128,11 +126,6 @@ class TagsByService(dict[str, set[str]]):
     def add(self, service: Service) -> None:
         """Add an instance's tags."""
         self.setdefault(service.name, set()).update(service.tags)
-
-    @property
-    def has_only_agents(self) -> bool:
-        """Whether no service but the agents' own is listed. To a load balancer, that is an empty catalog."""
-        return self.keys() <= {OWN_SERVICE, AGENT_SERVICE}
 
     def in_order(self) -> Steps[list[tuple[str, list[str]]]]:
         """Return the names with their tags, both sorted."""

@@ -8,11 +8,12 @@ import random
 from collections.abc import Hashable, Sequence
 from functools import partial
 from math import inf
-from typing import Final, TypeVar
+from typing import Final, NoReturn, TypeVar
 
 import trio
 
 from shoal.api.facade.catalog import CatalogView, TopicWatch
+from shoal.api.http.errors import NO_LEADER
 from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, is_native
@@ -34,8 +35,6 @@ once is no better: a client that watches one result with the index of another wo
 
 SYNC_WAIT_S: Final = 3.0
 """How long a cluster-wide read waits for the node's first sync; shorter than the 5 s timeout of common clients."""
-NO_LEADER: Final = "No cluster leader"
-"""The error of Consul and Nomad for a read that they cannot serve yet. Their clients retry it."""
 
 T = TypeVar("T")
 
@@ -74,12 +73,38 @@ def require_contact(request: Request, catalog: CatalogView, datacenter: str | No
 
 def require_certainty(request: Request, catalog: CatalogView, reason: str) -> None:
     """Like `require_contact`, given the cut-off reason of a lookup."""
-    if not reason:
-        return
+    if reason:
+        _wait_or_fail(request, catalog, f"{reason}, and nothing in its partial view matches")
+
+
+def require_members(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
+    """Return unless the node is cut off. The Consul and Nomad APIs call it for a list of services or an empty result.
+
+    `?stale` and `?cached` are no exceptions. A Consul client without servers fails a stale read too. It serves a cached
+    result only if it has one from before the outage, which is what the caller already has.
+
+    Raises:
+        MustWait, Problem: as `require_contact` does.
+    """
+    if catalog.is_cut_off(datacenter):
+        reject_guess(request, catalog)
+
+
+def reject_guess(request: Request, catalog: CatalogView) -> NoReturn:
+    """Raise as `require_members` does, for a result that was built while the node was cut off."""
+    _wait_or_fail(request, catalog, NO_LEADER)
+
+
+def _wait_or_fail(request: Request, catalog: CatalogView, reason: str) -> NoReturn:
+    wait_for_returned_peers(request, catalog)
+    raise _unavailable(request, reason)
+
+
+def wait_for_returned_peers(request: Request, catalog: CatalogView) -> None:
+    """Raise `MustWait` if the facts of a member that has just returned are about to arrive. Call it before failing."""
     wait_s = catalog.sync.lookup_wait_s
     if wait_s and request.waited_s < inf:
         raise MustWait(catalog.sync.wait_for_returned_peers, wait_s)
-    raise _unavailable(request, f"{reason}, and nothing in its partial view matches")
 
 
 def _unavailable(request: Request, reason: str) -> Problem:

@@ -5,8 +5,11 @@ from math import ceil
 from typing import Final
 
 from shoal.api.facade import errors
-from shoal.api.http.responses import Problem
+from shoal.api.http.responses import Problem, is_native
 from shoal.protocol.refusal import Refusal
+
+NO_LEADER: Final = "No cluster leader"
+"""The error of Consul and Nomad for a request that they cannot serve yet. Their clients retry it."""
 
 STATUSES: Final[dict[type[Exception], tuple[HTTPStatus, str]]] = {
     errors.InvalidRequest: (HTTPStatus.BAD_REQUEST, "INVALID_REQUEST"),
@@ -37,10 +40,14 @@ _REFUSAL_CODES: Final[dict[Refusal | None, str]] = {
 """Failed invitations that have their own code, because a client can act on them."""
 
 
-def as_problem(error: BaseException) -> Problem | None:
-    """Return the HTTP error for an exception, or None if the exception is unexpected."""
+def as_problem(error: BaseException, path: str = "") -> Problem | None:
+    """Return the HTTP error for an exception, or None if the exception is unexpected. `path` tells the dialect."""
     if isinstance(error, Problem):
         return error
+    if isinstance(error, errors.CatalogUnavailable):
+        if is_native(path):
+            return Problem(503, "CATALOG_UNAVAILABLE", str(error), {"Retry-After": "1"})
+        return Problem(500, "CATALOG_UNAVAILABLE", f"{NO_LEADER}: {error}")
     kind = next((kind for kind in type(error).__mro__ if kind in STATUSES), None)
     if kind is None:
         return None

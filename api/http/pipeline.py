@@ -181,7 +181,7 @@ class HandlerRunner:
     def error_response(self, request: Request, error: BaseException) -> Response:
         """Map an exception to a response in the format of the request's API. An unexpected one is reported."""
         error = lone_error(error)
-        if problem := as_problem(error):
+        if problem := as_problem(error, request.path):
             return problem.response(request.path)
         error.add_note(f"while handling {request.method} {quote_input(request.path)}")
         self._supervisor.report(__name__, error)

@@ -15,7 +15,14 @@ from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
 from shoal.api.facade.service_health import TagsByService
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import build_with_backoff, index_of, require_change, require_contact, require_sync
+from shoal.api.http.blocking import (
+    build_with_backoff,
+    index_of,
+    require_change,
+    require_contact,
+    require_members,
+    require_sync,
+)
 from shoal.api.http.cache import ResponseCache
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.handlers import Handlers
@@ -66,11 +73,11 @@ class ServiceRoutes(Handlers):
     def list(self, request: Request) -> Steps[Response]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
+        require_members(request, self._facade.catalog)
 
         def build() -> Steps[Built]:
             tags = yield from self._tags_in(query)
-            if tags.has_only_agents:
-                require_contact(request, self._facade.catalog)
+            require_members(request, self._facade.catalog)  # it may have been cut off between two steps
             if not (tags and _is_default_namespace(query)):
                 return [], ""
             named = yield from tags.in_order()
@@ -163,6 +170,7 @@ class ServiceRoutes(Handlers):
             )
             if body.rstrip() == b"[]":
                 require_contact(request, catalog)
+                require_members(request, catalog)
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),

@@ -3,19 +3,27 @@
 The catalog lives in memory, so a node starts with its own services only. A load balancer that read it then would drop
 every other route. Front ends therefore serve cluster-wide reads only while `is_readable`. While `cut_off_reason` is
 set, they serve what they have, and return an error in place of an empty result, after `wait_for_returned_peers`.
+
+A result need not be empty to be wrong. A node behind a broken firewall lists its own services, and shows every other
+instance as critical, so a load balancer would drop routes that work. `may_lack_members` tells the Consul and Nomad APIs
+when to fail such results too. It is about whole members, and about trouble that may be this node's own. A late change,
+a newcomer's late facts and a full catalog make every node's view partial at once, and must not fail every node's lists.
 """
 
 import logging
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 import trio
 
 from shoal.node.transport.driver import Driver
-from shoal.node.view.datacenters import Trust
+from shoal.node.view.datacenters import Trust, datacenter_of
+from shoal.node.view.entry import ListEntry
 from shoal.node.view.fact_count import Doubt
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.swim.peer_table import (
+    SILENT,
     FirstSync,
     View,
 )
@@ -37,7 +45,7 @@ OnChange = Callable[[Callable[[str], bool]], None]
 
 
 class CatalogUnavailable(TimeoutError):
-    """The catalog cannot be read now; the message says why."""
+    """The catalog cannot be read or changed now; the message says why."""
 
 
 class Completeness:
@@ -55,6 +63,8 @@ class Completeness:
         self._reported = self._summarize(Doubt.NONE)
         self._reported_trust = self._trust
         self._changed = trio.Event()
+        self._out_of_touch_until = -inf
+        """When this node was last, or will last be, out of touch with its cluster. Infinite if no end is in sight."""
 
     @property
     def is_readable(self) -> bool:
@@ -85,6 +95,59 @@ class Completeness:
     def is_partial_in(self, datacenter: str) -> bool:
         """Like `is_partial`, for one datacenter."""
         return not self.is_readable or bool(self.cut_off_reason_in(datacenter))
+
+    def may_lack_members(self, datacenter: str | None = None) -> bool:
+        """Return whether this node may lack or misjudge whole members of a datacenter, or by default of any."""
+        if not self.is_readable:
+            return True
+        is_partial = self.is_partial if datacenter is None else self.is_partial_in(datacenter)
+        if is_partial and (self.view is View.ISOLATED or not self._has_found_cluster):
+            return True
+        members = [entry.member for entry in self._missing_since_start()]
+        if is_partial:
+            doubted = [self._members.known(id) for id in self._doubted_as_a_whole()]
+            if None in doubted:  # it was reaped, so it may have been in any datacenter
+                return True
+            members += filter(None, doubted)
+        if datacenter is None:
+            return bool(members)
+        return any(datacenter_of(member).lower() == datacenter.lower() for member in members)
+
+    @property
+    def _has_found_cluster(self) -> bool:
+        return self._peers.first_sync is not FirstSync.JOINING and not self._peers.is_provisional
+
+    def _doubted_as_a_whole(self) -> list[MemberId]:
+        """Return the peers of a large loss, and those whose facts have not arrived since this node was out of touch."""
+        lost = self._peers.ids(SILENT) if self._peers.doubts_loss else []
+        awaited = self._peers.awaited_by(self._out_of_touch_until)
+        if self._membership.facts.is_full:  # no sync would end the wait for a live member
+            awaited = [id for id in awaited if not self._membership.is_live(id)]
+        return lost + awaited
+
+    def _missing_since_start(self) -> list[ListEntry]:
+        """Return the remembered members whose silence a restarted node still doubts, if it has no live peer.
+
+        A single silent peer is no large loss, so the view is complete. But this node has not seen that peer fail, and
+        has lost its services in the restart. The doubt counts from that start, which is the time of such a failure.
+        """
+        if self._membership.live_count > 1:
+            return []
+        doubted_after = self._driver.now - self._peers.doubt_s
+        failed = filter(None, map(self._members.get, self._members.missed(with_awaited=False)))
+        unexplained = (entry for entry in failed if not (entry.has_verdict or entry.member.record.stop_grace_s))
+        return [entry for entry in unexplained if entry.since > doubted_after]
+
+    def _track_contact(self) -> None:
+        """Record until when this node is out of touch. The peers that return by then count until their facts arrive."""
+        peers = self._peers
+        is_starting = peers.first_sync is not FirstSync.DONE or peers.is_provisional
+        if is_starting or peers.doubts_loss:
+            self._out_of_touch_until = inf
+        elif missing := self._missing_since_start():
+            self._out_of_touch_until = max(entry.since for entry in missing) + peers.doubt_s
+        else:
+            self._out_of_touch_until = min(self._out_of_touch_until, self._driver.now)
 
     @property
     def _trust(self) -> Trust:
@@ -119,6 +182,41 @@ class Completeness:
             return True
         # A peer that has just restarted too may not know them all.
         return self._peers.first_sync is FirstSync.DONE and all(map(self._membership.is_live, self.missing()))
+
+    def require_membership(self) -> None:
+        """Check that a write of one of the cluster's records can reach the cluster, now or after a reconnection.
+
+        Raises:
+            CatalogUnavailable: this node has left or was revoked.
+        """
+        if self.is_stopping:
+            raise CatalogUnavailable(f"{STOPPING}: send the request to another member")
+        if self._context.standing.has_left:
+            raise CatalogUnavailable(
+                "this node has left its cluster or was revoked, so no member would receive the change: "
+                "send the request to a member, or rejoin first"
+            )
+
+    def require_known_absent(self, subject: str, datacenter: str | None = None) -> None:
+        """Check that a record does not exist in the cluster, given that a write has not found it on this node.
+
+        Args:
+            subject: names the record in the error.
+            datacenter: the one that the record would be in, or None if it belongs to the whole cluster.
+
+        Raises:
+            CatalogUnavailable: this node has left, or may have missed the record.
+        """
+        self.require_membership()
+        reason = self.unreadable_reason
+        reason = reason or (self.cut_off_reason if datacenter is None else self.cut_off_reason_in(datacenter))
+        if not reason and self.may_lack_members(datacenter):
+            reason = _CUT_OFF[View.PARTIAL]
+        if reason:
+            raise CatalogUnavailable(
+                f"{reason}, so {subject} may exist without its knowledge: "
+                "try again later, or send the request to another member"
+            )
 
     @property
     def is_restored(self) -> bool:
@@ -185,6 +283,7 @@ class Completeness:
         before = self.view
         self.view = view
         self._trusted_datacenters = trusted_datacenters
+        self._track_contact()
         summary = self._summarize(doubt)
         if summary == self._reported:
             return False

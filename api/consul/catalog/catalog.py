@@ -12,7 +12,7 @@ from shoal.api.consul.answers import (
     Texts,
 )
 from shoal.api.consul.catalog.directory import Directory, node_watches, read_lookup, selection_watches, service_watches
-from shoal.api.consul.catalog.listing import Listing, Plan
+from shoal.api.consul.catalog.listing import Covers, Listing, Plan
 from shoal.api.consul.filters import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.consul.handlers import NODE_NAME_MISSING, json_response
 from shoal.api.consul.query_options import read_options
@@ -20,7 +20,7 @@ from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import indexed_service_shape, instance_shape, node_shape
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_contact, require_sync
+from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
@@ -66,11 +66,9 @@ class CatalogRoutes(Handlers):
 
         def build(directory: Directory) -> Steps[JsonObject]:
             tags = yield from directory.services(keep if options.filter_text else None)
-            if tags.has_only_agents:
-                require_contact(request, self._facade.catalog, options.datacenter)
             return JsonObject((name, JsonList(held)) for name, held in (yield from tags.in_order()))
 
-        return Listing(watches, ("services",), build, {}, may_be_cached=True), options
+        return Listing(watches, ("services",), build, {}, Covers.ALL_SERVICES, may_be_cached=True), options
 
     @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances, is_discovery=True)
     def service(self, request: Request, name: str) -> Plan:
@@ -83,7 +81,7 @@ class CatalogRoutes(Handlers):
             return JsonList((instance_shape(one.node, one.service) for one in instances), options.keep)
 
         key = ("service", name.lower(), tuple(options.query.every("tag")))
-        return Listing(service_watches(name), key, build, [], may_be_cached=True), options
+        return Listing(service_watches(name), key, build, [], Covers.INSTANCES, may_be_cached=True), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:
@@ -98,7 +96,8 @@ class CatalogRoutes(Handlers):
             shapes = ((service.value.id, indexed_service_shape(service)) for service in directory.services_of(node))
             return JsonObject.of(ConsulNodeServices, Node=node_shape(node), Services=JsonObject(shapes, options.keep))
 
-        return Listing(node_watches(self._facade.catalog, name, options), ("node", name), build, None), options
+        watches = node_watches(self._facade.catalog, name, options)
+        return Listing(watches, ("node", name), build, None, Covers.INSTANCES), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList, is_discovery=True)
     def node_services(self, request: Request, name: str) -> Plan:
@@ -114,4 +113,4 @@ class CatalogRoutes(Handlers):
             return JsonObject.of(ConsulNodeServiceList, Node=node_shape(node), Services=JsonList(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("node services", name), build, NO_NODE), options
+        return Listing(watches, ("node services", name), build, NO_NODE, Covers.INSTANCES), options

@@ -6,7 +6,7 @@ from typing import Final
 from shoal.api.consul.answers import Checks, HealthEntries
 from shoal.api.consul.catalog.directory import Directory, node_watches, read_lookup, selection_watches
 from shoal.api.consul.catalog.instance_cache import InstanceCache
-from shoal.api.consul.catalog.listing import Listing, Plan
+from shoal.api.consul.catalog.listing import Covers, Listing, Plan
 from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.handlers import NODE_NAME_MISSING
 from shoal.api.consul.query_options import Options, read_options
@@ -50,7 +50,7 @@ class HealthRoutes(Handlers):
             return _list_checks(() if node is None else self._facade.catalog.checks_of(node), request, options)
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("health node", name), build, [], shows_checks=True), options
+        return Listing(watches, ("health node", name), build, [], Covers.INSTANCES, shows_checks=True), options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)
     def checks(self, request: Request, name: str) -> Plan:
@@ -62,7 +62,8 @@ class HealthRoutes(Handlers):
             return _list_checks((yield from directory.service_checks(name)), request, options)
 
         watches = (TopicWatch("checks", name), *selection_watches(options))
-        return Listing(watches, ("health checks", name.lower()), build, [], shows_checks=True), options
+        key = ("health checks", name.lower())
+        return Listing(watches, key, build, [], Covers.INSTANCES, shows_checks=True), options
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)
     def state(self, request: Request, state: str) -> Plan:
@@ -75,7 +76,7 @@ class HealthRoutes(Handlers):
             return _list_checks(found, request, options)
 
         watches = (TopicWatch("checks"), *selection_watches(options))
-        return Listing(watches, ("health state", state), build, [], shows_checks=True), options
+        return Listing(watches, ("health state", state), build, [], Covers.ALL_SERVICES, shows_checks=True), options
 
     @operation(
         Scope.SERVICE_READ, PASSING, SERVICE_TAG, PEER, CACHED, *LISTING, answer=HealthEntries, is_discovery=True
@@ -94,4 +95,5 @@ class HealthRoutes(Handlers):
             return self._instances.build(directory, lookup, options, is_redacted=request.is_redacted)
 
         key = ("health service", name.lower(), lookup.tags, is_passing, is_peered)
-        return Listing(lookup.watches, key, build, [], may_be_cached=True, shows_checks=True), options
+        covers = Covers.OTHER if is_passing else Covers.INSTANCES  # no instance of a failed member passes
+        return Listing(lookup.watches, key, build, [], covers, may_be_cached=True, shows_checks=True), options

@@ -41,7 +41,8 @@ class InstanceCache:
     def build(self, directory: Directory, lookup: Lookup, options: Options, *, is_redacted: bool) -> Steps[JsonList]:
         """List the instances that a lookup finds."""
         # Distances change without a new version, and the catalog does not index `consul`.
-        if not options.near and lookup.service.lower() != OWN_SERVICE:
+        is_cacheable = not options.near and lookup.service.lower() != OWN_SERVICE
+        if is_cacheable and not directory.is_narrowed:
             entries = yield from self._build_by_node(directory, lookup, options, is_redacted)
             if entries is not None:
                 return JsonList(entries)

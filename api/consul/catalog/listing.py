@@ -11,23 +11,26 @@ therefore share the previous body for a while, or wait, instead of each causing 
 import re
 from collections.abc import Callable, Generator, Hashable
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from functools import wraps
 from math import inf
 from typing import Any, Final
 
 import trio
 
-from shoal.api.consul.catalog.directory import Directory
+from shoal.api.consul.catalog.directory import Directory, NodeFilter
 from shoal.api.consul.query_options import Options
 from shoal.api.facade import Facade
-from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import (
     build_with_backoff,
     index_of,
+    reject_guess,
     require_change,
     require_contact,
     require_delay,
+    require_members,
     require_sync,
 )
 from shoal.api.http.cache import RECENT_S, ResponseCache
@@ -63,6 +66,17 @@ class NotFound:
     message: str = ""
 
 
+class Covers(Enum):
+    """What a result is about. That decides when it is an error, even if it is not empty, on a node that is cut off."""
+
+    ALL_SERVICES = auto()
+    """Always, because a load balancer drops the route of each service that it omits or shows as critical."""
+    INSTANCES = auto()
+    """If they are all on failed members, and some of those failures are in doubt."""
+    OTHER = auto()
+    """Never."""
+
+
 @dataclass(frozen=True, slots=True)
 class Listing:
     """Describes the result of one request."""
@@ -75,6 +89,7 @@ class Listing:
     """Returns a value for `write_json` or a `NotFound`, directly or in steps."""
     hidden: Any
     """The result for a token that lacks the scope."""
+    covers: Covers = Covers.OTHER
     may_be_cached: bool = False
     """Whether Consul supports `?cached` on this route."""
     shows_coordinates: bool = False
@@ -97,6 +112,8 @@ class Content:
     version: tuple[float, ...] = ()
     """The index, and whatever else the body depends on."""
     reuse_until: float = -inf
+    is_guess: bool = False
+    """Whether it must not be served, because its instances may only seem to have failed."""
     _header_values: tuple[str, bool] | None = None
     _response: Response | None = None
 
@@ -150,6 +167,8 @@ class Lister(Handlers):
                 raise
             is_shown = self._access.shows(request)
             require_sync(request, self._facade.catalog)
+            if listing.covers is Covers.ALL_SERVICES:
+                require_members(request, self._facade.catalog, options.datacenter)
             watches = [watch.within(options.datacenter) for watch in listing.watches]
             require_change(request, self._facade.catalog, watches, options.index, options.wait_s)
             return self._respond(request, listing, watches, options, is_shown)
@@ -162,15 +181,26 @@ class Lister(Handlers):
     ) -> Steps[Response]:
         index = index_of(self._facade.catalog, watches)
         if not is_shown:
+            # The hidden result is an empty one. The error does not depend on what is hidden, so it reveals nothing.
+            require_members(request, self._facade.catalog, options.datacenter)
             content = yield from Content.of(listing.hidden, index, options.is_pretty)
         elif listing.key:
             content = yield from self._find_or_build(request, listing, options, index)
-            if content.is_empty:
-                require_contact(request, self._facade.catalog, options.datacenter)
+            self._require_certain(request, listing, options, content)
         else:
             content = yield from self._build(listing, options, index)
         is_cached = listing.may_be_cached and options.query.first("cached") is not None
         return content.response(self._known_leader(options.datacenter), is_cached)
+
+    def _require_certain(self, request: Request, listing: Listing, options: Options, content: Content) -> None:
+        """Raise unless a result can be trusted. The view may have changed since it was built."""
+        catalog = self._facade.catalog
+        if content.is_guess:
+            reject_guess(request, catalog)
+        if content.is_empty:
+            require_contact(request, catalog, options.datacenter)
+        if content.is_empty or listing.covers is Covers.ALL_SERVICES:
+            require_members(request, catalog, options.datacenter)
 
     def _find_or_build(self, request: Request, listing: Listing, options: Options, index: int) -> Steps[Content]:
         """Return the current content, or an earlier one that is large, recent and still new to this watcher."""
@@ -185,6 +215,8 @@ class Lister(Handlers):
             )
         if listing.shows_checks:
             version += (self._facade.services.result_count,)
+        if self._may_guess(listing, options):
+            version += (True,)
         cached = self._cache.find(key, None)
         if cached is not None and cached.version == version:
             return cached
@@ -198,15 +230,39 @@ class Lister(Handlers):
         content = yield from build_with_backoff(request, self._backoff, key, version, wait_s, steps)
         content.version = version
         size = len(content.body)
-        if size >= LARGE_SIZE:
+        if size >= LARGE_SIZE and not content.is_guess:
             share = min(1.0, size / (FULL_REUSE_FACTOR * LARGE_SIZE))
             content.reuse_until = trio.current_time() + share * size * REUSE_S_PER_BYTE
         self._cache.keep(key, None, content, size + len(options.filter_text))
         return content
 
     def _build(self, listing: Listing, options: Options, index: int) -> Steps[Content]:
+        # Members may return or fail between two steps, so the check is made on both sides of the build.
+        was_guess = yield from self._is_guess(listing, options)
         directory = Directory(self._facade, options)
-        return (yield from Content.of(listing.build(directory), index, options.is_pretty))
+        content = yield from Content.of(listing.build(directory), index, options.is_pretty)
+        content.is_guess = was_guess or (yield from self._is_guess(listing, options))
+        return content
+
+    def _may_guess(self, listing: Listing, options: Options) -> bool:
+        return listing.covers is Covers.INSTANCES and self._facade.catalog.is_cut_off(options.datacenter)
+
+    def _is_guess(self, listing: Listing, options: Options) -> Steps[bool]:
+        """Return whether a result has only instances on failed members, and some of those failures are in doubt."""
+
+        def is_in_doubt(node: CatalogNode) -> bool:
+            return node.is_failed and self._facade.catalog.is_unconfirmed(node.member_id)
+
+        if not self._may_guess(listing, options):
+            return False
+        if (yield from self._has_result(listing, options, lambda node: not node.is_failed)):
+            return False
+        return (yield from self._has_result(listing, options, is_in_doubt))
+
+    def _has_result(self, listing: Listing, options: Options, only: NodeFilter) -> Steps[bool]:
+        """Return whether some nodes have a part in a result. Filters run during encoding, so that takes a build."""
+        content = yield from Content.of(listing.build(Directory(self._facade, options, only)), 0, is_pretty=False)
+        return not content.is_empty
 
     def _known_leader(self, datacenter: str) -> str:
         sync = self._facade.catalog.sync

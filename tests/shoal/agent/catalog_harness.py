@@ -43,6 +43,8 @@ class CatalogHarness:
                 cut_off_reason="",
                 cut_off_reason_in=lambda _: "",
                 is_partial=False,
+                is_partial_in=lambda _: False,
+                may_lack_members=lambda _: False,
                 is_unconfirmed=lambda _: False,
             ),
             membership=self.membership,

@@ -53,14 +53,14 @@ async def test_agent_that_is_cut_off_lists_the_service_or_fails(cluster, offers_
 
 
 @simulated()
-async def test_agent_that_is_cut_off_still_lists_a_local_service(cluster):
+async def test_agent_that_is_cut_off_does_not_list_only_a_local_service(cluster):
     proxy = await form_with_proxy(cluster, offers_metrics=True)
     await proxy.node.register("cache", 6379)
     cluster.links.split(proxy.name)
     await trio.sleep(40)
     assert proxy.node.is_partial
-    for response in await list_names(proxy):
-        assert "cache" in str(response.json())
+    assert {response.status for response in await list_names(proxy)} == {500}
+    assert (await proxy.consul("/v1/health/service/cache")).json()
 
 
 @simulated()
