@@ -26,6 +26,7 @@ class ExternalNodes:
         self._node = node
         self._entries = node.catalog.external
         self._placement = node.external_placement
+        self._sync = node.completeness
 
     async def register(
         self, node: ExternalNode, service: Service | None, checks: Sequence[Check], *, replace_node: bool
@@ -36,7 +37,9 @@ class ExternalNodes:
             MemberNamed: a member of the node's datacenter has that name.
             NoSuchService: a check refers to a service that the node does not have.
             InvalidRequest: another datacenter uses the name, and a member runs an older release.
+            CatalogUnavailable: this node has left.
         """
+        self._sync.require_membership()
         if not node.datacenter:
             node = replace(node, datacenter=self._node.config.datacenter)
         self._reject_member(node.name, node.datacenter)
@@ -47,6 +50,7 @@ class ExternalNodes:
         self, node: ExternalNode, service: Service | None, checks: Sequence[Check], *, replace_node: bool
     ) -> None:
         node_key = self._placement.choose(node.name, node.datacenter)
+        leftovers = self._find_leftovers(node_key)
         bodies: dict[ExternalKey, bytes] = {}
         if replace_node or not self._entries.body(node_key):
             bodies[node_key] = node.checked().encode()
@@ -57,7 +61,7 @@ class ExternalNodes:
             if any(self._entries.body(key) != body for key, body in requested.items()):
                 authorize_service(service.id, service.name)
         for check in checks:
-            if check.service_id and not self._has_service(node_key, check.service_id, service):
+            if check.service_id and not self._has_service(node_key, check.service_id, service, leftovers):
                 raise NoSuchService(check.service_id)
             bodies[_key(node_key, Part.CHECK, check.id)] = check.checked().encode()
         if service is not None:  # last, because without its checks it would appear healthy
@@ -65,10 +69,26 @@ class ExternalNodes:
         for key in bodies:
             key.encode()  # rejects a key that cannot be published before anything is stored
         is_new = any(not self._entries.body(key) for key in bodies)  # monitors repeat this call as a heartbeat
-        await self._node.external.save(bodies)
+        tombstones = {key: b"" for key in leftovers if key not in bodies}
+        await self._node.external.save(tombstones | bodies)
         if is_new:
             id = service.id if service else ", ".join(check.id for check in checks)
             self._record("register", node.name, node.datacenter, id)
+
+    def _find_leftovers(self, node: ExternalKey) -> list[ExternalKey]:
+        """Return the entries that a deregistration of the whole node has missed, because its agent was cut off.
+
+        They are hidden while the node is deregistered, and must not return when it is registered again.
+        """
+        tombstone = self._entries.get(node)
+        if tombstone is None or tombstone.body or self._sync.is_partial:
+            return []
+        leftovers = []
+        for key in self._entries.registered_keys(node):
+            entry = self._entries.get(key)
+            if entry is not None and entry.written_at < tombstone.written_at:
+                leftovers.append(key)
+        return _in_removal_order(leftovers)
 
     def _authorize_move(self, key: ExternalKey, node: ExternalNode) -> None:
         """Treat a new address as a change to each of the node's services, because lookups of them return it."""
@@ -88,7 +108,9 @@ class ExternalNodes:
 
         Raises:
             MemberNamed: a member of that datacenter has that name.
+            CatalogUnavailable: this node has left, or finds nothing to remove in a partial view.
         """
+        self._sync.require_membership()
         datacenter = datacenter or self._node.config.datacenter
         self._reject_member(node, datacenter)
         async with self._placement.lock:
@@ -100,11 +122,13 @@ class ExternalNodes:
                 removed = [key for key in standing if (key.part, key.id) == (Part.CHECK, check_id)]
             else:
                 removed = standing
-            removed.sort(key=lambda key: list(Part).index(key.part))  # no service may outlive its failing check
-            await self._node.external.save(dict.fromkeys(self._placement.keys_to_deregister(removed), b""))
-        if removed:
-            self._record("deregister", node, datacenter, service_id or check_id)
-        return bool(removed)
+            if not removed:
+                self._sync.require_known_absent("the entry", datacenter)
+                return False
+            keys = self._placement.keys_to_deregister(_in_removal_order(removed))
+            await self._node.external.save(dict.fromkeys(keys, b""))
+        self._record("deregister", node, datacenter, service_id or check_id)
+        return True
 
     def _record(self, verb: str, node: str, datacenter: str, id: str) -> None:
         text = f"had {id} {verb}ed in the catalog" if id else f"was {verb}ed as an external node"
@@ -113,15 +137,23 @@ class ExternalNodes:
         self._node.history.record_action(f"{verb}-external", node, text, id=id, is_routine=True)
 
     async def place(self, node: str, coordinate: Coordinate, datacenter: str = "") -> bool:
-        """Set the coordinate of an external node; False if the datacenter (by default this node's) lacks it."""
+        """Set the coordinate of an external node; False if the datacenter (by default this node's) lacks it.
+
+        Raises:
+            CatalogUnavailable: this node has left, or does not find the node in a partial view.
+        """
         if len(coordinate.vec) != DIMENSIONS:
             raise InvalidRequest("incompatible coordinate")
         if not coordinate.is_sound:
             raise InvalidRequest("invalid coordinate")
+        self._sync.require_membership()
+        datacenter = datacenter or self._node.config.datacenter
         async with self._placement.lock:
-            copies = self._placement.find(node, datacenter or self._node.config.datacenter)
+            copies = self._placement.find(node, datacenter)
             if copies:
                 await self._node.external.save({_key(copies[0], Part.COORDINATE): coordinate.encode()})
+            elif self._node.catalog.find_member(node) is None:
+                self._sync.require_known_absent("the node", datacenter)
         return bool(copies)
 
     def _reject_member(self, name: str, datacenter: str) -> None:
@@ -129,16 +161,24 @@ class ExternalNodes:
         if member is not None and datacenter_of(member).lower() == datacenter.lower():
             raise MemberNamed(name)
 
-    def _has_service(self, node: ExternalKey, service_id: str, added: Service | None) -> bool:
+    def _has_service(
+        self, node: ExternalKey, service_id: str, added: Service | None, leftovers: list[ExternalKey]
+    ) -> bool:
         if added is not None and added.id == service_id:
             return True
-        return bool(self._entries.body(_key(node, Part.SERVICE, service_id)))
+        key = _key(node, Part.SERVICE, service_id)
+        return bool(self._entries.body(key)) and key not in leftovers
 
     def _is_of_service(self, key: ExternalKey, service_id: str) -> bool:
         if key.part is Part.CHECK:
             held = self._node.catalog.of(key.node_id).checks.get(key.id)
             return held is not None and held.value.service_id == service_id
         return (key.part, key.id) == (Part.SERVICE, service_id)
+
+
+def _in_removal_order(keys: list[ExternalKey]) -> list[ExternalKey]:
+    """Sort keys so that no service outlives its failing check."""
+    return sorted(keys, key=lambda key: list(Part).index(key.part))
 
 
 def _key(node: ExternalKey, part: Part, id: str = "") -> ExternalKey:

@@ -111,9 +111,11 @@ class Tokens:
         Raises:
             LastAdminToken: it is the only admin token that never expires.
             StoreError: the revocation is not saved yet. It still takes effect.
+            CatalogUnavailable: this node does not know the token, but has left or has a partial view.
         """
         token = next((token for token in self.list() if token.id == id), None)
         if token is None:
+            self._cluster.require_known_absent()
             return False
         try:
             return await self._store.revoke(id) or await self._cluster.revoke(id)

@@ -85,7 +85,12 @@ class RegistrationRoutes(Handlers):
     async def deregister(self, request: Request, service_id: str) -> Response:
         """Remove a service and its checks from this node, or retire a lost service of this datacenter."""
         if not await self._facade.services.deregister_service(service_id):
-            raise _not_found(service_id)
+            # The status stays 404 in any view, because programs repeat the deregistration of their own services.
+            problem = _not_found(service_id)
+            if self._facade.catalog.sync.may_lack_members(self._facade.catalog.datacenter):
+                advice = "it may be cut off from its cluster, so ask another member to retire a lost service"
+                raise Problem(problem.status, problem.code, f"{problem.message}; {advice}")
+            raise problem
         return json_response(request, {"deregistered": service_id})
 
     @operation(Scope.SERVICE_WRITE, PRETTY, body=MaintenanceChange, answer=RegistrationAnswer)

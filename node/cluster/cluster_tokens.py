@@ -197,6 +197,11 @@ class ClusterTokens:
                 await self._state.store.flush()
         return True
 
+    def require_known_absent(self) -> None:
+        """Raise `CatalogUnavailable` if the cluster may have a token that this node has not heard of."""
+        if self._operator_key is not None:
+            self._sync.require_known_absent("a cluster token with this ID")
+
     def _announce_revocation(self, record: TokenRecord) -> None:
         advice = "the token is revoked on this node only, so revoke it on another member too"
         if self._driver.engine.standing.has_left:

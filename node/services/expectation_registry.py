@@ -7,6 +7,7 @@ from shoal.node.clock import unix_ms
 from shoal.node.records.outbox import Outbox
 from shoal.node.services.expectations import EXPECTATIONS_MAX, Expectations
 from shoal.node.storage.state import State
+from shoal.node.view.completeness import Completeness
 from shoal.protocol.catalog.expectation import Expectation, Where, expectation_key
 from shoal.protocol.error import InvalidRequest
 
@@ -17,10 +18,13 @@ CommitAction = Callable[[str, str, str], Awaitable[None]]
 class ExpectationRegistry:
     """A write returns once it is on this node's disk and in its history. Case is ignored."""
 
-    def __init__(self, store: Expectations, outbox: Outbox, state: State, commit_action: CommitAction) -> None:
+    def __init__(
+        self, store: Expectations, outbox: Outbox, state: State, sync: Completeness, commit_action: CommitAction
+    ) -> None:
         self._store = store
         self._outbox = outbox
         self._state = state
+        self._sync = sync
         self._commit_action = commit_action
 
     def current(self) -> list[Expectation]:
@@ -33,7 +37,9 @@ class ExpectationRegistry:
         Raises:
             InvalidRequest: it is invalid, or there are too many.
             StoreError: the write failed. It applies all the same, and other members store it.
+            CatalogUnavailable: this node has left.
         """
+        self._sync.require_membership()
         service = service.lower()
         earlier = self._store.get(expectation_key(service))
         written_at_ms = unix_ms() if earlier is None else max(unix_ms(), earlier.written_at_ms + 1)
@@ -51,9 +57,14 @@ class ExpectationRegistry:
         return expectation
 
     async def clear(self, service: str) -> bool:
-        """Remove the expectation for a name or prefix, and return whether there was one."""
+        """Remove the expectation for a name or prefix, and return whether there was one.
+
+        Raises:
+            CatalogUnavailable: this node has left, or finds none in a partial view.
+        """
         earlier = self._store.get(expectation_key(service.lower()))
         if earlier is None or earlier.where is Where.CLEARED:
+            self._sync.require_known_absent("the expectation")
             return False
         await self.put(service, Where.CLEARED)
         return True

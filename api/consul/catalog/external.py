@@ -3,7 +3,8 @@
 A member signs the services and checks that it offers, so they can only be registered at its own agent.
 
 A write that builds on existing entries waits for the first catalog sync, like a read. Before that, a deregistration
-would find nothing to remove and report success.
+would find nothing to remove. If it finds nothing in a partial view, it fails, and so does every write on a node that
+has left.
 """
 
 from dataclasses import replace
@@ -15,9 +16,9 @@ from shoal.api.consul.handlers import failed, json_response
 from shoal.api.consul.query_options import check_datacenter, named_datacenter
 from shoal.api.consul.request import body_fields
 from shoal.api.facade import Coordinate
-from shoal.api.facade.errors import MemberNamed
+from shoal.api.facade.errors import CatalogUnavailable, MemberNamed
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_sync
+from shoal.api.http.blocking import require_sync, wait_for_returned_peers
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
@@ -103,6 +104,9 @@ class ExternalRoutes(Handlers):
                 raise InvalidRequest(DEREGISTER_ELSEWHERE) from None
             self._access.require(Scope.AGENT_WRITE, request)
             await self._facade.cluster.force_leave(node, False)
+        except CatalogUnavailable:
+            wait_for_returned_peers(request, catalog)
+            raise
         return json_response(request, True)
 
     @operation(Scope.SERVICE_WRITE, DC, body=ConsulPlaceBody)
