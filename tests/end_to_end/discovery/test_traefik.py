@@ -1,5 +1,6 @@
-"""The real Traefik keeps its route while its agent restarts, and drops the instances of a failed node."""
+"""The real Traefik keeps its route while its agent restarts or is cut off, and drops the instances of a failed node."""
 
+import json
 import signal
 import threading
 import time
@@ -11,7 +12,7 @@ import pytest
 from shoal.simulations.processes.port_block import free_port
 from tests.clients.client_process import find_program
 from tests.end_to_end.discovery.backends import backend, routed_to
-from tests.support.consul_cluster import consul_port, print_figure, put, running_consul_cluster
+from tests.support.consul_cluster import consul, consul_port, print_figure, put, running_consul_cluster
 from tests.support.effort import long_except
 from tests.support.polling import wait_until
 from tests.support.programs import running
@@ -24,24 +25,33 @@ PROVIDERS = {
     "nomad-poll": ("nomad", "refreshinterval=200ms"),
     "nomad-watch": ("nomad", "watch=true"),
 }
+MODES = {
+    **PROVIDERS,
+    "consul-stale": ("consulcatalog", "refreshinterval=200ms", "stale=true"),
+    "consul-cache": ("consulcatalog", "refreshinterval=200ms", "cache=true"),
+}
 TAGS = ["traefik.enable=true", "traefik.http.routers.web.rule=PathPrefix(`/`)"]
 PAUSE_S = 9.0
 """The restarted agent gives up on its paused peers after about 4 s, and Traefik then queries its partial view."""
+CUT_S = 4.0
+"""How long a cut lasts after the agent has declared its peers failed."""
 REACTION_S = 1.0
 """Time for Traefik to poll and to apply a new configuration."""
 
 
 @contextmanager
-def traefik(provider, agent, directory):
+def traefik(provider, agent, directory, token=""):
     """Run Traefik against an agent; yield the port of its entry point."""
-    (name, mode), port = PROVIDERS[provider], free_port()
+    (name, *options), port = MODES[provider], free_port()
+    if token:
+        options.append(f"endpoint.token={token}")
     address = agent.url if name == "nomad" else f"127.0.0.1:{consul_port(agent)}"
     command = [
         *(find_program("traefik"), "--global.checknewversion=false", "--global.sendanonymoususage=false"),
         *(f"--entrypoints.web.address=127.0.0.1:{port}", "--providers.providersthrottleduration=10ms"),
-        *(f"--providers.{name}.{one}" for one in (mode, f"endpoint.address={address}", "exposedbydefault=false")),
+        *(f"--providers.{name}.{one}" for one in (*options, f"endpoint.address={address}", "exposedbydefault=false")),
     ]
-    with running(command, log=directory / "traefik.log", cwd=directory):
+    with running(command, log=directory / f"traefik-{provider}.log", cwd=directory):
         yield port
 
 
@@ -63,10 +73,10 @@ def traffic(port):
         thread.join()
 
 
-def offer(agent, port):
+def offer(agent, port, **params):
     """Register an instance. It needs a check: Traefik's Consul watch sees only service names, tags and checks."""
     service = {"Name": "web", "Address": "127.0.0.1", "Port": port, "Tags": TAGS}
-    put(agent, "agent/service/register", {**service, "Check": {"TTL": "600s", "Status": "passing"}})
+    put(agent, "agent/service/register", {**service, "Check": {"TTL": "600s", "Status": "passing"}}, **params)
 
 
 @pytest.mark.parametrize("provider", long_except(PROVIDERS, "nomad-watch"))
@@ -90,7 +100,7 @@ def test_no_404_during_restarts_and_no_502_after_a_failure(provider, tmp_path):
     find_program("traefik")
     consul_http = ("--consul-http", f"127.0.0.1:{free_port()}")
     with running_consul_cluster(tmp_path, 3, "--offer-metrics") as cluster, backend("a") as a, ExitStack() as doomed:
-        peer, bystander, agent = cluster.agents  # a node that loses its only peer would trust its empty catalog
+        peer, bystander, agent = cluster.agents
 
         def start():
             agent.start(*consul_http, join=[peer.gossip])
@@ -131,3 +141,56 @@ def test_no_404_during_restarts_and_no_502_after_a_failure(provider, tmp_path):
     print_figure(f"{provider}: during restarts {dict(restarts)}, after the failure {dict(after_failure)}")
     assert set(restarts) == {"a", "b"}
     assert set(after_failure) == {"a"}
+
+
+@contextmanager
+def paused(agents):
+    """Silence some agents, as a firewall that drops their traffic would. Their backends stay reachable."""
+    for agent in agents:
+        agent.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for agent in agents:
+            agent.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("acl", [False, True], ids=["open", "acl"])
+@pytest.mark.parametrize(("size", "restarts"), [(3, False), (3, True), (2, True)], ids=["cut", "restart", "pair"])
+def test_no_404_while_the_agent_is_cut_off(size, restarts, acl, tmp_path):
+    """One Traefik for each mode reads from the same agent."""
+    find_program("traefik")
+    options = ("--offer-metrics", *(("--acl", "--no-loopback-reads") if acl else ()))
+    consul_http = ("--consul-http", f"127.0.0.1:{free_port()}")
+    with running_consul_cluster(tmp_path, size, *options) as cluster, backend("a") as a, ExitStack() as stack:
+        *peers, agent = cluster.agents
+        owner = peers[0]
+
+        def restart():
+            agent.kill()
+            agent.start(*consul_http, join=[owner.gossip])
+
+        restart()
+        offer(owner, a, token=owner.token)
+        if size > 2:  # the agent stores an external service, so its list is not empty after a restart
+            external = {"Node": "rds", "Address": "192.0.2.1", "Service": {"Service": "db"}}
+            assert consul(owner, "PUT", "catalog/register", {"token": owner.token}, external).status == 200
+        scopes = {"name": "traefik", "scopes": ["service:read", "node:read"]}
+        token = json.loads(agent.ask("POST", "/v1/cluster/tokens", body=scopes).body)["token"] if acl else ""
+        ports = {mode: stack.enter_context(traefik(mode, agent, tmp_path, token)) for mode in MODES}
+        wait_until("the routes exist", lambda: all(routed_to(port) == "a" for port in ports.values()), 60)
+
+        seen = {mode: stack.enter_context(traffic(port)) for mode, port in ports.items()}
+        with paused(peers):
+            if restarts:
+                restart()
+            wait_until("the peers are failed", lambda: all(agent.sees(peer.name, "failed") for peer in peers), 60)
+            time.sleep(CUT_S)
+        wait_until("the peers are back", lambda: all(agent.sees(peer.name, "alive") for peer in peers), 60)
+        offer(agent, stack.enter_context(backend("b")), token=agent.token)
+        # Traefik backs off after errors. This shows that each mode has read the catalog again.
+        resumed_s = wait_until("every mode follows again", lambda: all(one["b"] for one in seen.values()), 120)
+        results = {mode: dict(counts) for mode, counts in seen.items()}
+    print_figure(f"all modes followed {resumed_s:.1f} s after the cut: {results}")
+    assert {mode: set(counts) for mode, counts in results.items()} == {mode: {"a", "b"} for mode in MODES}
