@@ -20,6 +20,7 @@ from shoal.node.process.periodic import until_due_s
 from shoal.node.records.outbox import Outbox
 from shoal.node.runtime.host import wall_time
 from shoal.node.services.catalog import Catalog
+from shoal.node.services.loss_guesses import LossGuesses
 from shoal.node.services.publisher import Publish, try_publish
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import CONFIGURED, Edit
@@ -189,23 +190,28 @@ class LossMarks:
 
     # --- dismissing and expiring ----------------------------------------------------------------
 
-    async def run(self) -> None:
-        """Dismiss losses and expire marks until canceled. Without any, the task never wakes up."""
+    async def run(self, guesses: LossGuesses) -> None:
+        """Settle and dismiss losses, and expire marks, until canceled. Without any, the task never wakes up."""
+        settings = self._engine.context.settings
         while True:
-            with trio.move_on_after(until_due_s(CHECK_EVERY_S) if self._losses else float("inf")):
+            period_s = settings.probe_interval_s if guesses.may_settle else CHECK_EVERY_S
+            with trio.move_on_after(until_due_s(period_s) if self._losses else float("inf")):
                 await self._losses.changed.wait()
             if superseded := self._superseded():
                 node_count = min(len(self._catalog.listings.by_name[loss.service]) for loss in superseded)
                 await trio.sleep(self._rng.uniform(0, min(DELAY_PER_NODE_S * node_count, CHECK_EVERY_S)))
             self._losses.changed = trio.Event()
             self._losses.update()
+            guesses.settle()
+            if self._losses:
+                guesses.refute({listed.value.name for listed in self._own_services.values()})
             dismissals = self._losses.dismissals
             self._dismiss(self._superseded()[: dismissals.routine_capacity])
             for loss in self._superseded_externally()[: dismissals.routine_capacity]:
                 self._losses.dismiss(loss.dismissal_key, loss.at_ms)  # as every member does, so carriers publish it
             self._expire()
             self._save()
-            await trio.sleep(self._engine.context.settings.gossip_interval_s)  # a burst of changes shares one pass
+            await trio.sleep(settings.gossip_interval_s)  # a burst of changes shares one pass
 
     def _superseded_externally(self) -> list[Loss]:
         """Return the losses that the instance of an external node stands in for."""

@@ -1,7 +1,6 @@
 """Losses and dismissals (`protocol.catalog.loss`) as records of the cluster. Both expire after `reap_after`.
 
-Neither has versions: a node keeps the first that it receives. A dismissal is dated no earlier than its loss, so every
-clock lets the loss expire first.
+A dismissal is dated no earlier than its loss, so every clock lets the loss expire first.
 """
 
 from bisect import bisect_left, insort
@@ -84,6 +83,8 @@ class LossRecords(PlainStore[Loss]):
 
     def __init__(self, lifetime_s: float, dismissals: Dismissals, on_replaced: Callable[[], None]) -> None:
         super().__init__()
+        self.guesses: dict[bytes, Loss] = {}
+        """Those that this node has yet to confirm."""
         self._lifetime_ms = lifetime_s * 1_000
         self._dismissals = dismissals
         self._on_replaced = on_replaced
@@ -103,25 +104,33 @@ class LossRecords(PlainStore[Loss]):
         return loss
 
     def supersedes(self, record: Loss, other: Loss) -> bool:
-        """Return False: members may date a leave slightly differently, but describe the same loss."""
-        return False
+        """Prefer a confirmed loss to a guess, and then the better informed author. The dates make no difference."""
+        return _authority(record) > _authority(other)
+
+    def carriers_wanted(self, record: Loss) -> int:
+        """Keep a guess on this node."""
+        return 0 if record.is_guess else super().carriers_wanted(record)
 
     def admits(self, key: bytes, record: Loss) -> bool:
         """Reject a loss that is dismissed, has expired, or ranks below all in a full table."""
         if self._dismissals.get(record.dismissal_key) is not None or self._has_expired(record):
             return False
-        return len(self) < LOSSES_MAX or (record.is_reaped, record.at_ms) > self._ranks[0][:2]
+        has_room = len(self) < LOSSES_MAX or self.get(key) is not None
+        return has_room or (record.is_reaped, record.at_ms) > self._ranks[0][:2]
 
     def _handle_replaced(self, key: bytes, before: Loss | None, after: Loss | None) -> None:
-        if after is not None:
-            self._dismissed_by.setdefault(after.dismissal_key, set()).add(key)
-            insort(self._ranks, (after.is_reaped, after.at_ms, key))
-        elif before is not None:
+        if before is not None:
+            self.guesses.pop(key, None)
             _remove_sorted(self._ranks, (before.is_reaped, before.at_ms, key))
             keys = self._dismissed_by[before.dismissal_key]
             keys.remove(key)
             if not keys:
                 del self._dismissed_by[before.dismissal_key]
+        if after is not None:
+            self._dismissed_by.setdefault(after.dismissal_key, set()).add(key)
+            insort(self._ranks, (after.is_reaped, after.at_ms, key))
+            if after.is_guess:
+                self.guesses[key] = after
         if len(self) > LOSSES_MAX:
             self.discard(self._ranks[0][2])
         self._on_replaced()
@@ -147,6 +156,10 @@ class LossRecords(PlainStore[Loss]):
 
     def _has_expired(self, loss: Loss) -> bool:
         return loss.at_ms < unix_ms() - self._lifetime_ms
+
+
+def _authority(loss: Loss) -> tuple[bool, int]:
+    return not loss.is_guess, -1 if loss.fact_version is None else loss.fact_version
 
 
 def _remove_sorted(ranks: list[T], rank: T) -> None:

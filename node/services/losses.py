@@ -2,10 +2,16 @@
 
 What a member's own facts say about a loss is copied into a record of the cluster (`loss_records`), which outlives the
 member. Whatever ends the loss is likewise recorded as a dismissal, so that a host that was off cannot bring it back.
+
+The loss of an ephemeral member's service rests on one node's verdict (`loss_guesses`). Suppose that A and B are cut off
+from the others, while C deregisters a job and is switched off. A and B never see the deregistration, so when their
+doubt is over, they record the job as lost. Every member that knows a later state of C therefore dismisses that loss: a
+higher incarnation, or later facts that lack the service. It remembers both after C has been removed from the list.
 """
 
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
 
 import trio
 
@@ -16,17 +22,35 @@ from shoal.node.services.loss_records import Dismissals, LossRecords
 from shoal.node.services.topic_index import SERVICES
 from shoal.node.transport.driver import MembersChanged
 from shoal.node.view.datacenters import datacenter_of
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.catalog.check import maintenance_id
-from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+from shoal.protocol.catalog.dns import METRICS_ID
 from shoal.protocol.catalog.loss import Loss, Reaping, dismissal_key, reaping_key, required_tags_of
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from shoal.protocol.swim.effects import Change
-from shoal.protocol.swim.members.coverage import coverage
+from shoal.protocol.swim.members.coverage import Coverage, coverage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.values.evidence import LEFT_ON_ERROR_NOTE
 from shoal.protocol.ulid import MemberId
+
+LAST_STATES_MAX: Final = 4_096
+"""As many as the member list has tombstones. Beyond this, the oldest is forgotten."""
+
+
+class _LastState(NamedTuple):
+    """What an ephemeral member offered when it failed."""
+
+    incarnation: int
+    fact_version: int
+    services: frozenset[str]
+
+    def disproves(self, loss: Loss) -> bool:
+        """Return whether the member had given up a service after the state on which its loss is based."""
+        if loss.fact_version is None:
+            return False
+        is_later = (self.incarnation, self.fact_version) >= (loss.incarnation, loss.fact_version)
+        return is_later and loss.service not in self.services
 
 
 class Losses:
@@ -46,6 +70,7 @@ class Losses:
         """The fact store bounds its size."""
         self._left_on_error: dict[MemberId, int] = {}
         """The incarnation for which each one's instances have been recorded, or -1."""
+        self._last_states: OrderedDict[MemberId, _LastState] = OrderedDict()
 
     def __bool__(self) -> bool:
         """Return whether there is any loss or dismissal."""
@@ -63,7 +88,7 @@ class Losses:
             reapings[key] = reaping
             if (member := self._membership.get(owner)) is not None:
                 tags = reaping.required_tags
-                loss = _loss_on(member, reaping.service, reaping.instance_id, reaping.at_ms, tags, is_reaped=True)
+                loss = loss_on(member, reaping.service, reaping.instance_id, reaping.at_ms, tags, is_reaped=True)
                 self.records.merge(loss.key, loss)
         if not reapings:
             del self._reapings[owner]
@@ -83,27 +108,13 @@ class Losses:
         if self.records:
             self._dismiss_ended()
 
-    def handle_failed(self, change: Change) -> None:
-        """Record the services that an ephemeral member takes with it.
-
-        That is decided once, at the verdict. If other instances remain, the service may still be retired later.
-        """
-        member = self._membership.get(change.id)
-        if member is None or not member.record.is_ephemeral:
-            return
-        has_failed_earlier = member.listed_accused_incarnation == change.incarnation  # its witnesses have decided
-        if not has_failed_earlier:
-            self._record_last(self._abandoned_by(member, None))
-
-    def handle_missing(self, member: Member, services: Iterable[str]) -> None:
-        """Do the same for one that has not returned since this node started, given its services in the journal."""
-        names = (service.lower() for service in services if service != AGENT_SERVICE)
-        self._record_last(_loss_on(member, name, name, unix_ms(), frozenset(), is_reaped=False) for name in names)
-
-    def _record_last(self, losses: Iterable[Loss]) -> None:
-        for loss in losses:
-            if next(self.stand_ins(loss), None) is None:
-                self.records.merge(loss.key, loss._replace(has_failed=True))
+    def record_last_state(self, member: Member) -> None:
+        """Remember what a failed member offered in the end, if this node knows that for certain."""
+        facts = self._membership.facts
+        if coverage(facts, member.record) is Coverage.CURRENT and not facts.is_full:
+            services = frozenset(loss.service for loss in self.abandoned_by(member))
+            state = _LastState(member.incarnation, facts.digest(member.id).verified_version, services)
+            put_bounded(self._last_states, member.id, state, LAST_STATES_MAX, refresh=True)
 
     def dismiss(self, key: bytes, lost_at_ms: int) -> None:
         """Add a dismissal. Its carriers publish it, unless the caller does."""
@@ -113,6 +124,9 @@ class Losses:
         """Record the losses whose facts have arrived late, and forget what has ended or expired."""
         for member in filter(None, map(self._membership.get, self._left_on_error)):
             self._record_abandoned(member)
+        for owner in filter(self.is_failed_ephemeral, {loss.owner for loss in self.records.current()}):
+            if (failed := self._membership.get(owner)) is not None:  # a sync may have brought its last facts
+                self.record_last_state(failed)
         self._dismiss_ended()
         self.records.expire()
         self.dismissals.expire()
@@ -122,15 +136,25 @@ class Losses:
         is_new = self._left_on_error[member.id] != member.incarnation and member.record.left_on_error
         if is_new and not coverage(self._membership.facts, member.record).is_behind:
             self._left_on_error[member.id] = member.incarnation
-            for loss in self._abandoned_by(member, None):
+            for loss in self.abandoned_by(member):
                 self.records.merge(loss.key, loss)
 
     def _dismiss_ended(self) -> None:
         for loss in self.records.current():
-            member = self._membership.get(loss.owner)
-            has_ended = self._had_outlived(loss) if member is None else _has_ended(loss, member)
-            if has_ended and self.dismissals.routine_capacity:
+            if not self._knows_later_state(loss):
+                continue
+            if loss.is_guess:  # no other node has it
+                self.records.discard(loss.key)
+            elif self.dismissals.routine_capacity:
                 self.dismiss(loss.dismissal_key, loss.at_ms)
+
+    def _knows_later_state(self, loss: Loss) -> bool:
+        """Return whether this node knows a state of a loss's owner that ends the loss."""
+        last_state = self._last_states.get(loss.owner)
+        if last_state is not None and last_state.disproves(loss):
+            return True
+        member = self._membership.get(loss.owner)
+        return self._had_outlived(loss) if member is None else _has_ended(loss, member)
 
     def _had_outlived(self, loss: Loss) -> bool:
         """Return whether a forgotten member ran on after the verdict, which then came from across a partition."""
@@ -210,23 +234,22 @@ class Losses:
             service: Only the losses of this service, in lowercase. A crash loop can leave thousands of others.
         """
         if recorded := [loss for loss in self.records.current() if service in (None, loss.service)]:
-            yield [loss for loss in recorded if not self._is_over(loss)]
+            yield [loss for loss in recorded if not self.is_over(loss)]
         owners = self._left_on_error if service is None else self._listings.by_name.get(service, {})
         for id in list(filter(self._left_on_error.__contains__, owners)):
             member = self._membership.get(id)
             if member is not None and member.record.left_on_error:
-                losses = (loss for loss in self._abandoned_by(member, service) if self.records.get(loss.key) is None)
+                losses = (loss for loss in self.abandoned_by(member, service) if self.records.get(loss.key) is None)
                 yield [loss for loss in losses if not self.is_dismissed(loss.dismissal_key)]
 
-    def _is_over(self, loss: Loss) -> bool:
-        """Return whether the member list shows the end of a loss, for which there may be no dismissal."""
+    def is_over(self, loss: Loss) -> bool:
+        """Return whether this node knows the end of a loss, for which there may be no dismissal."""
         member = self._membership.get(loss.owner)
-        if member is None:
-            return False
-        was_retired = member.serf_status is Status.LEFT and not member.record.left_on_error
-        return was_retired or _has_ended(loss, member)
+        was_retired = member is not None and member.serf_status is Status.LEFT and not member.record.left_on_error
+        return was_retired or self._knows_later_state(loss)
 
-    def _abandoned_by(self, member: Member, service: str | None) -> Iterator[Loss]:
+    def abandoned_by(self, member: Member, service: str | None = None) -> Iterator[Loss]:
+        """Yield a loss for each instance of a member that is gone, or for those of one service."""
         facts = self._listings.nodes.get(member.id)
         if facts is None:
             return
@@ -240,10 +263,11 @@ class Losses:
         for name, instances in by_name.items():
             tags = required_tags_of(*instances)  # one key dismisses them all
             for instance in instances:
-                yield _loss_on(member, name, instance.id, at_ms, tags, is_reaped=False)
+                yield loss_on(member, name, instance.id, at_ms, tags, is_reaped=False)
 
 
-def _loss_on(member: Member, service: str, id: str, at_ms: int, tags: frozenset[str], *, is_reaped: bool) -> Loss:
+def loss_on(member: Member, service: str, id: str, at_ms: int, tags: frozenset[str], *, is_reaped: bool) -> Loss:
+    """Return the loss of one of a member's instances."""
     datacenter = datacenter_of(member).lower()
     return Loss(service, id, at_ms, tags, datacenter, member.id, member.name, member.incarnation, is_reaped)
 

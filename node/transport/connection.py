@@ -242,6 +242,7 @@ class StreamConnection:
             await self._send_last(machine.refuse(Refusal.BUSY))
             raise ConnectionEnded(Refusal.BUSY.own_sentence, Refusal.BUSY)
         candidate = candidate_of(peer, self._purpose)
+        driver.check_suspension()
         driver.perform(driver.engine.handle_stream_proposed(driver.now, self._number, candidate, dialled=dialled))
         if not self._decided.is_set():  # it usually is, and a checkpoint costs a loop iteration
             await self._decided.wait()

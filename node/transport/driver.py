@@ -15,6 +15,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.process.lifetime import NodeEnded
+from shoal.node.runtime.host import current_host
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.transport.peer_names import PeerNames
 from shoal.node.transport.pending_ping import PendingPing
@@ -82,6 +83,8 @@ class Driver:
         self._very_late_at: deque[float] = deque([-math.inf] * VERY_LATE_COUNT, VERY_LATE_COUNT)
         self.clock = trio.lowlevel.current_clock().current_time
         """Trio's clock, bound directly because even an idle node reads it about ten times a second."""
+        self._uptime_s = current_host().uptime_s
+        self._uptime_offset_s = self._uptime_s() - self.clock()
         self.keys = KeyUpdater(engine, keyring, verifier.open_statement, verifier.operator_id)
         self._handlers: dict[type, list[tuple[Callable[[Any], None], bool]]] = {}
         self._membership = engine.membership
@@ -247,8 +250,17 @@ class Driver:
             self._timer_scope = None  # what is done from here on need not move a deadline that has passed
             self.serve_timers()
 
+    def check_suspension(self) -> None:
+        """Tell the engine if the whole machine was suspended. That stops its clock, so its timers are not late."""
+        now = self.clock()
+        offset_s = self._uptime_s() - now
+        if self.engine.context.unheard.is_suspension(offset_s - self._uptime_offset_s):
+            self.engine.handle_resumed(now)
+        self._uptime_offset_s = offset_s
+
     def serve_timers(self) -> None:
         """Serve the due timers. After a stall, drain the socket first, so that queued acks do not count as lost."""
+        self.check_suspension()
         now = self.clock()
         late_s = now - self.next_deadline
         self.supervisor.call(self.lateness.add, max(late_s, 0.0))

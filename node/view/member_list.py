@@ -26,14 +26,13 @@ from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
 from shoal.protocol.swim.peer_table import AWAITED, GONE, FirstSync, Input, PeerState
 from shoal.protocol.swim.reaper import listed_for_s
 from shoal.protocol.swim.reconnect import ALONE_PACE
-from shoal.protocol.swim.values.evidence import NOTES, Cause, Evidence
+from shoal.protocol.swim.values.evidence import NOTES, REMOVED_NOTE, Cause, Evidence
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 
 SAVE_DELAY_S: Final = 5.0
 """How long updates are collected for one write. Joins, returns and leaves are written at once."""
 VERDICT_DELAY_S: Final = 0.5
 """The same for failures. Handlers get a failure again if a crash loses it, but those of a rack should share writes."""
-_REMOVED_NOTE: Final = "the cluster removed it while this node was not running"
 
 _log = logging.getLogger("shoal.node")
 
@@ -49,6 +48,8 @@ class MemberList:
         self._peers = driver.engine.context.peers
         self._past: dict[MemberId, ListEntry] = {}
         """What earlier runs knew of the members that are listed or remembered. It never grows after the start."""
+        self._restored: set[MemberId] = set()
+        """The members that the start has restored."""
         self._remembered: set[MemberId] = set()
         self.written_off: set[MemberId] = set()
         """The awaited members that have a witness. If they stay silent, they are dropped instead of shown as failed."""
@@ -123,8 +124,8 @@ class MemberList:
         return {id for id in self._remembered if self._past[id].status in statuses}
 
     def is_from_earlier_run(self, id: MemberId) -> bool:
-        """Return whether this node knew a member before it started."""
-        return id in self._past
+        """Return whether this node knew a member before it started, even if it has dropped that member since."""
+        return id in self._restored
 
     def shown_name(self, member: Member) -> str:
         """Return a member's name, with a suffix if another member owns it."""
@@ -198,6 +199,7 @@ class MemberList:
     def _restore_entry(self, id: MemberId, entry: ListEntry) -> None:
         """Remember one stored member."""
         self._past[id] = entry
+        self._restored.add(id)
         self._remembered.add(id)
         if entry.has_verdict:
             self._context.stored_verdicts.add((id, entry.member.incarnation))
@@ -330,7 +332,7 @@ class MemberList:
             for id in sorted(self._remembered):
                 entry = self._past[id]
                 if entry.listed_until is not None and entry.listed_until >= running_since:
-                    self._reap(id, entry.status, _REMOVED_NOTE)
+                    self._reap(id, entry.status, REMOVED_NOTE)
 
     def drop_witnessed(self, ids: Collection[MemberId]) -> None:
         """Drop remembered members that a witness does not miss. Those that may be booting get their time to respond."""
@@ -338,7 +340,7 @@ class MemberList:
         self.written_off.update(set(ids).difference(failed))
         self._peers.apply(self._driver.now, Input.ENDED, failed)  # their silence is explained
         for id in failed:
-            self._reap(id, Status.FAILED, _REMOVED_NOTE)
+            self._reap(id, Status.FAILED, REMOVED_NOTE)
 
     # --- timeouts -------------------------------------------------------------------------------
 

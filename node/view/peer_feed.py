@@ -57,7 +57,7 @@ class PeerFeed:
         self._peers = driver.engine.context.peers
         self._members = members
         self._counts = FactCounts(driver)
-        self._witnesses = Witnesses(driver, members, self._counts)
+        self.witnesses = Witnesses(driver, members, self._counts)
         self._datacenters = PeerDatacenters(self._peers)
         self._timer = trio.CancelScope()
         driver.subscribe(self._on_changed, Changed, is_core=True)
@@ -112,7 +112,7 @@ class PeerFeed:
         if self._counts.handle_fact(effect):
             self._arm()
         if effect.fact is not None and effect.fact.key in (MISSING_KEY, IN_DOUBT_KEY):
-            self._witnesses.handle_fact(effect.fact)
+            self.witnesses.handle_fact(effect.fact)
             self._arm()
         member = self._membership.get(effect.owner)
         if member is None:
@@ -173,7 +173,7 @@ class PeerFeed:
             is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
             self._peers.set_suspected(id, is_suspected=is_suspected)
             self._datacenters.update(id, self._members.known(id))
-        self._witnesses.handle_members_changed(ids)
+        self.witnesses.handle_members_changed(ids)
         self._update()
         self._members.store(ids)
         self._arm()
@@ -239,9 +239,21 @@ class PeerFeed:
         delivered = [member.id for member in self._listed(ARRIVING, AWAITED) if self._has_delivered(source, member)]
         self._peers.handle_synced(now, delivered)
         self._members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
-        self._witnesses.handle_synced(source)
+        self.witnesses.handle_synced(source)
+        self._drop_unheard(source)
         self._update()
         self._sync_with_older_release()
+
+    def _drop_unheard(self, peer: Member) -> None:
+        """Drop the members from before a suspension that a peer would list, had the cluster not removed them.
+
+        A peer that this node met only afterward may have its whole list from this node, which omits those members.
+        """
+        unheard = self._context.unheard
+        is_older = peer.first_seen < unheard.resumed_at
+        for id in unheard.pop_unknown_to(peer.id):
+            if is_older and self.witnesses.can_judge(peer, id):
+                self._driver.perform(self._driver.engine.drop_unheard(self._driver.now, id))
 
     def _has_delivered(self, peer: Member, member: Member) -> bool:
         """Return whether a sync with a peer has brought the facts of a member."""
@@ -291,8 +303,8 @@ class PeerFeed:
         self._members.advance()
         if now >= self._counts.next_deadline:
             self._counts.publish_count()
-        if now >= self._witnesses.next_deadline:
-            self._witnesses.review()
+        if now >= self.witnesses.next_deadline:
+            self.witnesses.review()
         self._update()
 
     def _update(self) -> None:
@@ -326,6 +338,8 @@ class PeerFeed:
             return Doubt.AWAITING
         if self._peers.doubts_own_loss:
             return Doubt.LARGE_LOSS
+        if self._context.unheard:  # its syncs omit those members, which must not pass for their removal
+            return Doubt.AWAITING
         return Doubt.AWAITING if self._peers.doubted_count and self._does_wait_concern_peers() else Doubt.NONE
 
     def _does_wait_concern_peers(self) -> bool:
@@ -340,7 +354,7 @@ class PeerFeed:
 
     def _arm(self) -> None:
         view_deadline = self._peers.next_deadline(self._driver.now)
-        deadlines = (self._members.next_deadline, self._counts.next_deadline, self._witnesses.next_deadline)
+        deadlines = (self._members.next_deadline, self._counts.next_deadline, self.witnesses.next_deadline)
         self._timer.deadline = min(view_deadline, *deadlines)
 
 

@@ -37,6 +37,8 @@ from shoal.protocol.wire.statement import NAMES_MISSING
 
 SHRINK_INTERVALS: Final = 10
 """Probe intervals before the fact drops some of its names. Hosts that boot one by one would each change every copy."""
+RESPONSE_INTERVALS: Final = 3
+"""Probe intervals for a change of the fact to reach the peers, and for their next review to come back."""
 
 
 class Witnesses:
@@ -133,6 +135,22 @@ class Witnesses:
         is_current = self._peers.state(peer.id) is LIVE and coverage(facts, peer.record) is Coverage.CURRENT
         is_capable = bool(peer.record.capabilities & NAMES_MISSING)
         return is_capable and is_current and not facts.is_full and self._counts.is_complete(peer)
+
+    def can_judge(self, peer: Member, id: MemberId) -> bool:
+        """Return whether a peer has a complete view, and does not miss a member after a restart of its own."""
+        return self._can_testify(peer) and not self._missing_of(peer.id).names(id)
+
+    def may_drop(self, id: MemberId) -> bool:
+        """Return whether a peer may be about to show that the cluster has removed a remembered member."""
+        if not self._members.is_remembered(id) or self._is_any_peer_unsure_for_good():
+            return False
+        return any(self.can_judge(peer, id) or self._is_undecided(peer) for peer in self._present())
+
+    def _is_any_peer_unsure_for_good(self) -> bool:
+        """Return whether a peer is unsure, and not just because of members that this node no longer misses."""
+        is_current = self._own.ids == Missing.of(self._members.missed(), is_unsure=False).ids
+        has_been_read = self._driver.now >= self._published_at + RESPONSE_INTERVALS * self._interval_s
+        return is_current and has_been_read and any(one.is_unsure for one in self._statements())
 
     def _is_undecided(self, peer: Member) -> bool:
         """Return whether a peer may be about to name a member, or to become unsure."""

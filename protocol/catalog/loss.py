@@ -8,6 +8,10 @@ A *loss* is an instance that went away although nobody deregistered it. There ar
 
 They go with their node, so every member copies them into a `Loss`, which is a record of the cluster.
 
+A failure is only a verdict, so a loss of the third kind can be wrong. It begins as a *guess*, which stays on the node
+that made it until that node's view can be trusted. It also names the state of the owner that it is based on, so that a
+member that knows a later state can end it.
+
 A loss counts until any member publishes a *dismissal* that names it. Naming it, instead of giving a time, keeps a
 dismissal from hiding a later loss, whatever the clocks say. Releases up to 0.5.0 relay these facts and ignore them, and
 0.6.0 reads only reapings and dismissals.
@@ -44,6 +48,10 @@ UNDATED: Final = 1
 REAPED_TAG_SIZE_MAX: Final = 128
 """A reaping leaves out the required tags that have more bytes, so that it fits in one fact."""
 DIGEST_SIZE: Final = 12
+REMEMBERED: Final = 0
+"""The fact version of a loss whose author had only the owner's services from before its own restart."""
+_FIELDS_MIN: Final = 10
+"""The fields of a loss that 0.7.0 reads and writes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +109,10 @@ class Loss(NamedTuple):
     is_reaped: bool
     has_failed: bool = False
     """Whether its owner was ephemeral and failed. If neither is set, the owner left on an error."""
+    fact_version: int | None = None
+    """The version up to which the author had the facts of an owner that failed. 0.7.0 does not say."""
+    is_guess: bool = False
+    """Whether this node has yet to confirm it. A guess is stored, but never published."""
 
     @property
     def at(self) -> float:
@@ -119,7 +131,8 @@ class Loss(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the value of its record. It begins with the fields of a reaping."""
-        return pack((*self[:3], _publishable(self.required_tags), *self[4:]))
+        fields = (*self[:3], _publishable(self.required_tags), *self[4:])
+        return pack(fields[:_FIELDS_MIN] if self.fact_version is None else fields)
 
     @classmethod
     def decode(cls, data: bytes) -> "Loss":
@@ -129,8 +142,10 @@ class Loss(NamedTuple):
             MalformedMessage: a field has the wrong type or exceeds its limit.
         """
         instance = Reaping.decode(data)
-        fields = expect_fields(unpack(data, FIELDS_MAX), "loss", len(cls._fields))
-        datacenter, owner, node, incarnation, is_reaped, has_failed = fields[4:]
+        fields = unpack(data, FIELDS_MAX)
+        datacenter, owner, node, incarnation, is_reaped, has_failed = expect_fields(fields, "loss", _FIELDS_MIN)[4:]
+        added = fields[_FIELDS_MIN:]
+        fact_version = added[0] if added else None
         return cls(
             instance.service,
             instance.instance_id,
@@ -142,6 +157,8 @@ class Loss(NamedTuple):
             expect_int(incarnation, "incarnation", U63_MAX),
             expect_bool(is_reaped, "reaped"),
             expect_bool(has_failed, "failed"),
+            None if fact_version is None else expect_int(fact_version, "fact version", U63_MAX),
+            is_guess=added[1:2] == (True,),
         )
 
 

@@ -36,7 +36,7 @@ from shoal.protocol.swim.values.event import NO_FILTER, Cursor, EventFilter, Use
 from shoal.protocol.swim.values.evidence import PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
-from shoal.protocol.wire.message import Claim, Packet, StreamMessage
+from shoal.protocol.wire.message import Claim, Forgotten, Packet, StreamMessage
 from shoal.protocol.wire.relay import FactBatch
 from shoal.protocol.wire.statement import Record, Revocation
 
@@ -154,6 +154,7 @@ class Engine(Components):
             Timer.SYNC_PENDING: self.syncs.begin_pending,
             Timer.RETRY: self.reconnector.handle_timer,
             Timer.HEAL: self.heal.handle_timer,
+            Timer.UNHEARD: self.context.unheard.handle_timer,
             Timer.CHECK: self.late_accusations.handle_timer,
             Timer.REFUTATION: self.local.handle_timer,
             Timer.WATERMARK: self.facts.handle_timer,
@@ -181,6 +182,18 @@ class Engine(Components):
             self.prober.begin_anew(now)
             if self.stall_detector.is_starved:
                 self.local.expect_accusation(now)
+            if self.context.unheard.is_suspension(now - due):
+                self.handle_resumed(now)
+
+    def handle_resumed(self, now: float) -> None:
+        """Stop vouching for the other members, because this node was suspended for a long time.
+
+        The engine notices a stall by itself. The driver calls this if the engine's clock stood still too.
+        """
+        self.context.unheard.handle_resumed(now)
+        for member in self.membership:
+            if member.id in self.context.unheard:
+                self.gossip.queue.forget(member.record)
 
     def handle_backlog(self, now: float) -> None:
         """Record that input may be waiting unread, so that a missing response does not show that a host is silent."""
@@ -401,6 +414,18 @@ class Engine(Components):
         self.suspicions.declare_failed(now, member.id)
         if self.membership.live_count <= 1:  # the claims would wait in the queue without aging; a sync brings them
             self.gossip.queue.drop(member.id)
+        return self.context.drain()
+
+    def drop_unheard(self, now: float, id: MemberId) -> list[Effect]:
+        """Remove a failed member that the cluster removed while this node was suspended."""
+        self.check_stall(now)
+        self.reaper.drop_if_unheard(now, id)
+        return self.context.drain()
+
+    def refute_failure(self, now: float) -> list[Effect]:
+        """Raise this node's incarnation, because the cluster has a record which says that it failed at this one."""
+        self.check_stall(now)
+        self.local.answer_forgotten(now, Forgotten(self.context.own_id, self.local.incarnation))
         return self.context.drain()
 
     def forget_contact(self, now: float, id: MemberId) -> list[Effect]:

@@ -402,6 +402,7 @@ class PeerTable:
         has_seed_responded = self.first_sync is FirstSync.JOINING and is_awaiting
         if is_synced and not self.is_provisional:
             self._wait_until = -inf
+            self._released_until = -inf
         elif has_seed_responded and now < self._wait_until:  # a large catalog takes a while, so extend the wait
             self._wait_until = max(self._wait_until, self._started_at + GIVE_UP_S)
 

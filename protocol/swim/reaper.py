@@ -21,7 +21,7 @@ from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.values.evidence import Cause
+from shoal.protocol.swim.values.evidence import REMOVED_NOTE, Cause
 from shoal.protocol.ulid import MemberId
 
 PREDECESSORS_MAX = 8
@@ -110,16 +110,26 @@ class Reaper:
 
     def reap(self, now: float, member: Member, gone_at: float, cause: Cause | None = None) -> None:
         """Remove a member, and leave a tombstone that dates from `gone_at`."""
+        self._context.change(now, ChangeKind.REAP, member, status=Status.LEFT if cause else None, cause=cause)
+        self._forget(now, member, gone_at)
+
+    def drop_if_unheard(self, now: float, id: MemberId) -> None:
+        """Remove a member that the cluster has removed, if it has failed here and this node does not vouch for it."""
+        member = self._context.membership.get(id)
+        if member is not None and not member.is_live and id in self._context.unheard:
+            self._context.change(now, ChangeKind.REAP, member, note=REMOVED_NOTE)
+            self._forget(now, member, member.gone_at)
+
+    def _forget(self, now: float, member: Member, gone_at: float) -> None:
         self._suspicions.clear(member.id)
         self._context.timers.disarm(Timer.REAP, member.id)
-        self._context.change(now, ChangeKind.REAP, member, status=Status.LEFT if cause else None, cause=cause)
         self._facts.drop(member.id)
         self._context.membership.forget(member, gone_at)
         self._context.publish(now, MemberEvent.REMOVED, member.id)
 
     def forget_peer_state(self, now: float, id: MemberId) -> None:
         """Drop the timings, address proof and key state of a removed member."""
-        del now
+        self._context.unheard.discard(now, id)
         self._context.times.forget(id)
         self._gossip.proofs.forget(id)
         self._keys.forget(id)

@@ -83,6 +83,8 @@ class Timer(IntEnum):
     """Publish the facts that the rate limit held back."""
     HEAL = auto()
     """Ping the members that failed together with one that has returned."""
+    UNHEARD = auto()
+    """Vouch again for the members that this node has not heard of since a suspension."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

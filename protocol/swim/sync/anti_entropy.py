@@ -77,6 +77,8 @@ class AntiEntropy:
         context.answered_at, context.answered_by = now, peer
         times = context.times.of(peer)
         context.membership.facts.refill()  # equal hashes say nothing about the overflow store
+        if context.unheard:  # nor about whether the peer vouches for its members
+            self._syncs.request(now, peer, SyncReason.RECONNECTED)
         if view_hash == context.membership.hash.hint:
             times.agreed_at = now
             times.differs = False

@@ -7,6 +7,8 @@ after one bound, up to and including another.
 from collections.abc import Iterable, Iterator, Sequence
 
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.unheard import UNHEARD_VERSION
 from shoal.protocol.wire.message import Claim, Summary, SyncKey, Topic
 from shoal.protocol.wire.sync import POSITION_SIZE
 
@@ -53,10 +55,15 @@ def _parts(context: Context, topic: Topic, buckets: bytes) -> Iterator[Iterable[
             yield sorted(membership.revocations.summaries(buckets), key=lambda summary: summary.id[-1])
         case Topic.MEMBER:
             rows = sorted(membership.in_buckets(buckets), key=lambda row: row.id[-1])  # summaries are built lazily
-            yield (Summary(topic, row.id, row.record.incarnation, row.mark) for row in rows)
+            yield (_summarize_member(context, row) for row in rows)
         case _:
             for bucket in buckets:
                 yield membership.facts.summaries(bucket, topic)
+
+
+def _summarize_member(context: Context, member: Member) -> Summary:
+    version = UNHEARD_VERSION if member.id in context.unheard else member.record.incarnation
+    return Summary(Topic.MEMBER, member.id, version, member.mark)
 
 
 def claims_about(context: Context, now: float, key: SyncKey, *, to_newcomer: bool = False) -> Sequence[Claim]:

@@ -26,6 +26,7 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import bounded_age_s
+from shoal.protocol.swim.members.view_hash import DIGEST_SIZE
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, iterate_summaries, position_of
 from shoal.protocol.swim.updates import UpdateHandler
 from shoal.protocol.ulid import MemberId
@@ -120,7 +121,9 @@ class PushPullSync:
         self._outgoing: Iterator[StreamMessage] = iter(())
         self._next: StreamMessage | None = None
         if stage is SyncStage.ANSWER:
-            self._queue((SyncRoot(context.membership.hash.digest, keys.digest),))
+            # Only a listing can confirm unheard members, so the sync must not end at a digest that matches.
+            digest = bytes(DIGEST_SIZE) if context.unheard else context.membership.hash.digest
+            self._queue((SyncRoot(digest, keys.digest),))
 
     @property
     def is_done(self) -> bool:
@@ -160,7 +163,8 @@ class PushPullSync:
                 self._handle_keys(now, message)
             case SyncBuckets():
                 self._offers_keys = message.keyring_digest != self._keys.digest
-                self._buckets = self._context.membership.hash.differing_buckets(message.digests)
+                differing = self._context.membership.hash.differing_buckets(message.digests)
+                self._buckets = bytes(sorted({*differing, *self._context.unheard.buckets}))
                 self._queue(self._continue())
             case SyncSummaries():
                 listed = self._check_page(message)  # send what the peer lacks in it, and then this side's requests
@@ -307,6 +311,7 @@ class PushPullSync:
             return
         self._beaten |= dict.fromkeys(self._find_beaten(message))
         self._wanted |= dict.fromkeys(message.wanted)
+        self._context.unheard.handle_wanted(self._peer, (id for topic, id in message.wanted if topic is Topic.MEMBER))
         if len(self._wanted) > SUMMARIES_MAX:
             raise MalformedMessage(f"peer requested more entries than were listed (over {SUMMARIES_MAX})")
         if message.last:
@@ -336,8 +341,10 @@ class PushPullSync:
             if count % LINES_MAX == 0:
                 yield SyncClaims(tuple(part), (), (), last=False)
                 part, size = [], 0
-            group = claims_about(self._context, self._now, key, to_newcomer=self._to_newcomer)
             topic, id = key
+            if topic is Topic.MEMBER and id in self._context.unheard:
+                continue
+            group = claims_about(self._context, self._now, key, to_newcomer=self._to_newcomer)
             if topic is Topic.MEMBER:
                 group = (*group, *self._updates.endorse(self._now, id))
             group_size = sum(map(encoded_claim_size, group))

@@ -26,6 +26,8 @@ NOTES: dict[Cause | None, str] = {
 }
 LEFT_ON_ERROR_NOTE = "its program ended with an error"
 """This has no `Cause`, because older releases could not read a stored member that has an unknown one."""
+REMOVED_NOTE = "the cluster removed it while this node was not running"
+"""Likewise."""
 
 
 def leave_note(record: Record) -> str:

@@ -4,37 +4,16 @@ import pytest
 import trio
 
 from shoal.simulations.operations import simulated
+from tests.simulations.operations.fleet import FORGOTTEN_S, VERDICT_S, add_ephemeral, findings
 
 pytestmark = pytest.mark.slow
-
-VERDICT_S = 30
-FORGOTTEN_S = 330
-
-
-async def add(cluster, *services, **settings):
-    machine = cluster.create(ephemeral=True, **settings)
-    machine.services = list(services)
-    await machine.start(cluster.running)
-    await cluster.converge()
-    await trio.sleep(2)
-    return machine
-
-
-async def findings(cluster):
-    """Return what every running node finds."""
-    found = set()
-    for machine in cluster.running:
-        status = await machine.status()
-        found.add(tuple((one["kind"], *one["services"]) for one in status["findings"]))
-    [agreed] = found
-    return list(agreed)
 
 
 @pytest.mark.parametrize("end", ["crash", "lose"])
 @simulated(nodes=3)
 async def test_failure_is_reported_but_degrades_nothing_and_is_forgotten(cluster, end):
     n1 = cluster["n1"]
-    victim, survivor = await add(cluster, "app"), await add(cluster, "app")
+    victim, survivor = await add_ephemeral(cluster, "app"), await add_ephemeral(cluster, "app")
     await getattr(victim, end)()
     await trio.sleep(VERDICT_S)
     assert n1.statuses()[victim.name] == "failed"
@@ -53,22 +32,22 @@ async def test_failure_is_reported_but_degrades_nothing_and_is_forgotten(cluster
 @simulated(nodes=3)
 async def test_last_instance_stays_lost_through_the_replacement_of_every_host(cluster, count):
     old = cluster.machines[:]
-    for victim in [await add(cluster, "app") for _ in range(count)]:
+    for victim in [await add_ephemeral(cluster, "app") for _ in range(count)]:
         await victim.lose()
     await trio.sleep(VERDICT_S)
     assert await findings(cluster) == [("service-lost", "app")]
     for machine in old:
-        await add(cluster)
+        await add_ephemeral(cluster)
         await machine.leave()
     await trio.sleep(FORGOTTEN_S)
     assert await findings(cluster) == [("service-lost", "app")]
-    await add(cluster, "app")
+    await add_ephemeral(cluster, "app")
     assert await findings(cluster) == []
 
 
 @simulated(nodes=3)
 async def test_return_ends_the_loss_even_after_the_member_was_forgotten(cluster):
-    victim = await add(cluster, "app")
+    victim = await add_ephemeral(cluster, "app")
     await victim.lose()
     await trio.sleep(VERDICT_S + FORGOTTEN_S)
     await victim.start()
@@ -80,15 +59,15 @@ async def test_return_ends_the_loss_even_after_the_member_was_forgotten(cluster)
 
 @simulated(nodes=3)
 async def test_dead_site_stays_down_until_it_has_a_host_again(cluster):
-    site = [await add(cluster, "app", datacenter="dc2") for _ in range(2)]
+    site = [await add_ephemeral(cluster, "app", datacenter="dc2") for _ in range(2)]
     for machine in site:
         await machine.lose()
     await trio.sleep(3 * FORGOTTEN_S)
     await cluster["n2"].restart()
-    await add(cluster)
+    await add_ephemeral(cluster)
     await trio.sleep(3 * VERDICT_S)
     assert await findings(cluster) == [("datacenter-down", "app")]
-    await add(cluster, "app", datacenter="dc2")
+    await add_ephemeral(cluster, "app", datacenter="dc2")
     assert await findings(cluster) == []
     await trio.sleep(FORGOTTEN_S)
     assert not any(machine.name in one.statuses() for machine in site for one in cluster.running)
@@ -97,7 +76,7 @@ async def test_dead_site_stays_down_until_it_has_a_host_again(cluster):
 @simulated(nodes=3)
 async def test_member_that_does_not_return_from_a_power_cut_loses_its_service(cluster):
     survivors = cluster.machines[:]
-    await add(cluster, "app")
+    await add_ephemeral(cluster, "app")
     await trio.sleep(VERDICT_S)
     for machine in cluster.machines:
         await machine.lose()
@@ -128,7 +107,7 @@ async def test_long_split_heals_and_leaves_no_loss(cluster, side):
 
 @simulated(nodes=3)
 async def test_job_that_left_during_a_long_split_is_not_lost_after_the_heal(cluster):
-    job = await add(cluster, "report")
+    job = await add_ephemeral(cluster, "report")
     cluster.links.split("n3")
     await trio.sleep(3 * VERDICT_S)
     await job.leave()

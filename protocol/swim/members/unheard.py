@@ -1,0 +1,110 @@
+"""After a long suspension, a node passes on only the members that it has heard of since.
+
+Suppose that host A is suspended. B leaves, the cluster forgets it, and C joins. When A resumes, it still lists B as
+alive. The older members have a tombstone for B and would ignore A, but C has none. It would list B, send clients to B's
+address, and then report B's failure.
+
+A restarted node avoids this by starting with an empty list. A resumed node keeps its list, because its own clients are
+best served by it, but treats every other member as *unheard*:
+
+* It does not gossip the member's record, and sends nothing about the member in a sync.
+* Its sync listing gives the member the version 0, so a peer that has the member responds with its record.
+* That record, from any peer, ends the state. Usually the first sync settles every member.
+
+A member that no peer lists fails by this node's own probes. It is dropped if a peer has a tombstone for it, or if an
+older peer with a complete view does not know it (`node.view.peer_feed`). Otherwise it may have died while all of its
+peers were suspended, so after `UNHEARD_INTERVALS` this node reports it like any other failure.
+"""
+
+from collections.abc import Iterable
+from math import inf
+from typing import Final
+
+from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.swim.timers import Timer, TimerQueue
+from shoal.protocol.ulid import MemberId
+
+SUSPENSION_INTERVALS: Final = 5
+"""The shortest stall that counts as a suspension, in probe intervals. From about then on, peers may have declared this
+node failed, and stopped telling it who leaves."""
+UNHEARD_INTERVALS: Final = 45
+"""As long as a large loss is doubted, and for the same reason: the rest of a rack or a cluster may resume later."""
+UNHEARD_VERSION: Final = 0
+"""Lower than any incarnation."""
+
+
+class UnheardMembers:
+    """The listed members for which this node does not vouch. There are none unless it has just resumed."""
+
+    def __init__(self, membership: Membership, timers: TimerQueue) -> None:
+        self.resumed_at = -inf
+        """When the last suspension ended."""
+        self._membership = membership
+        self._timers = timers
+        self._ids: set[MemberId] = set()
+        self._unknown_to: dict[MemberId, set[MemberId]] = {}
+        """For each peer that this node is syncing with, the unheard members that the peer does not list."""
+
+    def __bool__(self) -> bool:
+        return bool(self._ids)
+
+    def __contains__(self, id: MemberId) -> bool:
+        return id in self._ids
+
+    @property
+    def buckets(self) -> set[int]:
+        """The buckets of the view hash that a sync must list, even if the peer's are the same."""
+        return {id[-1] for id in self._ids}
+
+    def is_suspension(self, stall_s: float) -> bool:
+        """Return whether a time for which this node did not run is long enough to count."""
+        return stall_s >= SUSPENSION_INTERVALS * self._membership.settings.probe_interval_s
+
+    def handle_resumed(self, now: float) -> None:
+        """Stop vouching for all other members."""
+        self.resumed_at = now
+        self._unknown_to.clear()
+        self._add(member.id for member in self._membership)
+
+    def handle_gossiped(self, now: float, id: MemberId) -> None:
+        """Handle a member's new record. Just after a suspension, it may have waited in the socket all along."""
+        if now - self.resumed_at < self._membership.settings.probe_timeout_s:
+            self._add([id])
+
+    def _add(self, ids: Iterable[MemberId]) -> None:
+        self._ids.update(ids)
+        self._ids.discard(self._membership.own_id)
+        if self._ids:
+            lasts_s = UNHEARD_INTERVALS * self._membership.settings.probe_interval_s
+            self._timers.arm(self.resumed_at + lasts_s, Timer.UNHEARD)
+            self._report_change()
+
+    def discard(self, now: float, id: MemberId) -> None:
+        """Handle a member that a peer has sent in a sync, or that is no longer listed."""
+        if id in self._ids:
+            self._ids.remove(id)
+            if not self._ids:
+                self.handle_timer(now)
+
+    def handle_timer(self, now: float) -> None:
+        """Vouch for all listed members again."""
+        del now
+        self._ids.clear()
+        self._unknown_to.clear()
+        self._timers.disarm(Timer.UNHEARD)
+        self._report_change()
+
+    def _report_change(self) -> None:
+        """Have the driver read the list again, because it tells peers whether this node omits any member."""
+        self._membership.record_change(self._membership.own_id)
+
+    # --- members that a peer does not list ------------------------------------------------------
+
+    def handle_wanted(self, peer: MemberId, ids: Iterable[MemberId]) -> None:
+        """Handle a peer's request for some members. It can want an unheard one only if it does not list it."""
+        if unknown := self._ids.intersection(ids):
+            self._unknown_to.setdefault(peer, set()).update(unknown)
+
+    def pop_unknown_to(self, peer: MemberId) -> list[MemberId]:
+        """Return the unheard members that a peer did not list in its last sync with this node."""
+        return sorted(self._ids & self._unknown_to.pop(peer, set()))
