@@ -9,6 +9,8 @@ from shoal.protocol.address import Address
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import Contact, PersistContact
 from shoal.simulations.operations import simulated
+from shoal.simulations.operations.history import History
+from shoal.simulations.operations.trial import HistoryTrial
 from tests.simulations.operations.lookups import holds_for, rcode, stays
 
 pytestmark = pytest.mark.slow
@@ -309,3 +311,16 @@ async def test_failure_is_no_event_again_if_the_observer_dies_a_second_later(clu
     feed = MemberFeed(n1.node.facade, coalesce=False, from_start=True)
     await trio.sleep(30)
     assert (n1.statuses()["n3"], failures()) == ("failed", [])
+
+
+@pytest.mark.parametrize(
+    ("seed", "history"),
+    [
+        # n5 drops n3 as removed just before n3 returns, and must still await its services.
+        (953073, "lan 6 dc3=n6; lose n3 n4 n5; wait 67; slow-dc 37 n6 n3; start n3 n4 n5"),
+        # n1 has stopped waiting for dc2, so a return there must not make it doubt its own datacenter.
+        (953022, "lan 4 dc2=n2,n3,n4; recreate n4; scale-down n1 n2 n3 n4; wait 7.5; start n1; wait 12.9; start n3 n4"),
+    ],
+)
+def test_return_soon_after_a_start_breaks_no_promise(seed, history):
+    assert HistoryTrial.of(seed, History.parse(history)).run().violations == ()
