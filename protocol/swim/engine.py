@@ -154,7 +154,7 @@ class Engine(Components):
             Timer.SYNC_PENDING: self.syncs.begin_pending,
             Timer.RETRY: self.reconnector.handle_timer,
             Timer.HEAL: self.heal.handle_timer,
-            Timer.UNHEARD: self.context.unheard.handle_timer,
+            Timer.UNHEARD: self.anti_entropy.handle_unheard_timer,
             Timer.CHECK: self.late_accusations.handle_timer,
             Timer.REFUTATION: self.local.handle_timer,
             Timer.WATERMARK: self.facts.handle_timer,

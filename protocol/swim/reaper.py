@@ -129,7 +129,8 @@ class Reaper:
 
     def forget_peer_state(self, now: float, id: MemberId) -> None:
         """Drop the timings, address proof and key state of a removed member."""
-        self._context.unheard.discard(now, id)
+        del now
+        self._context.unheard.discard(id)
         self._context.times.forget(id)
         self._gossip.proofs.forget(id)
         self._keys.forget(id)

@@ -64,31 +64,36 @@ class UnheardMembers:
         """Stop vouching for all other members."""
         self.resumed_at = now
         self._unknown_to.clear()
-        self._add(member.id for member in self._membership)
+        self._add(now, (member.id for member in self._membership))
 
     def handle_gossiped(self, now: float, id: MemberId) -> None:
         """Handle a member's new record. Just after a suspension, it may have waited in the socket all along."""
         if now - self.resumed_at < self._membership.settings.probe_timeout_s:
-            self._add([id])
+            self._add(now, [id])
 
-    def _add(self, ids: Iterable[MemberId]) -> None:
+    def _add(self, now: float, ids: Iterable[MemberId]) -> None:
         self._ids.update(ids)
         self._ids.discard(self._membership.own_id)
         if self._ids:
-            lasts_s = UNHEARD_INTERVALS * self._membership.settings.probe_interval_s
-            self._timers.arm(self.resumed_at + lasts_s, Timer.UNHEARD)
+            self._timers.arm(now + self._membership.settings.probe_timeout_s, Timer.UNHEARD)
             self._report_change()
 
-    def discard(self, now: float, id: MemberId) -> None:
+    def discard(self, id: MemberId) -> None:
         """Handle a member that a peer has sent in a sync, or that is no longer listed."""
         if id in self._ids:
             self._ids.remove(id)
             if not self._ids:
-                self.handle_timer(now)
+                self._end()
 
-    def handle_timer(self, now: float) -> None:
-        """Vouch for all listed members again."""
-        del now
+    def advance(self, now: float) -> None:
+        """Vouch for all listed members again if the time is up, or else set the timer for another attempt."""
+        interval_s = self._membership.settings.probe_interval_s
+        if now >= self.resumed_at + UNHEARD_INTERVALS * interval_s:
+            self._end()
+        else:
+            self._timers.arm(now + interval_s, Timer.UNHEARD)
+
+    def _end(self) -> None:
         self._ids.clear()
         self._unknown_to.clear()
         self._timers.disarm(Timer.UNHEARD)

@@ -77,8 +77,6 @@ class AntiEntropy:
         context.answered_at, context.answered_by = now, peer
         times = context.times.of(peer)
         context.membership.facts.refill()  # equal hashes say nothing about the overflow store
-        if context.unheard:  # nor about whether the peer vouches for its members
-            self._syncs.request(now, peer, SyncReason.RECONNECTED)
         if view_hash == context.membership.hash.hint:
             times.agreed_at = now
             times.differs = False
@@ -159,6 +157,13 @@ class AntiEntropy:
             times.differs = False
         if own is not None and pair is None:  # a reset after repair syncs would put many nodes in lockstep
             self._skipped = 0
+
+    def handle_unheard_timer(self, now: float) -> None:
+        """Keep syncing while members are unheard. A matching view hash does not show that a peer vouches for them."""
+        context = self._context
+        context.unheard.advance(now)
+        if context.unheard and context.answered_by is not None and context.answered_at >= context.unheard.resumed_at:
+            self._syncs.request(now, context.answered_by, SyncReason.RECONNECTED)
 
     # --- the periodic sync ----------------------------------------------------------------------
 
