@@ -8,7 +8,7 @@ A violation is named after its promise, and the way in which that was broken:
     doubt        A large loss is doubted for 45 probe intervals. No view is partial without a reason.
     isolation    A running node that loses all of two or more peers to silence is isolated. No other node is.
     seeds        A new node serves its own services within 10 s. A node that has been ready stays ready.
-    one-story    Every interface agrees with every other.
+    one-story    Every interface agrees with every other, except as `lone_restart` says.
     reachable    A member that is reachable by any path is never failed. One that every relay reaches is no suspect.
     dead         A dead member is failed in bounded time, whatever else is cut, and is reaped on schedule.
                  A link timeout does not delay the verdict on a host that has a live neighbor.
@@ -38,6 +38,7 @@ from shoal.simulations.operations.durability import Durability
 from shoal.simulations.operations.entries import Entry
 from shoal.simulations.operations.lateness import Lateness, is_behind
 from shoal.simulations.operations.ledger import Ledger
+from shoal.simulations.operations.lone_restart import excuse_lone_restart
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
 from shoal.simulations.operations.observer import Observer
 from shoal.simulations.operations.truth import Member
@@ -75,6 +76,8 @@ class Oracle:
 
     def check(self, views: Mapping[Member, View]) -> None:
         """Check the views of all running nodes."""
+        nodes = self._ledger.nodes
+        views = {member: excuse_lone_restart(self._truth, nodes[member], view) for member, view in views.items()}
         self._ledger.record(views)
         self.is_waiting = False
         promises = (

@@ -126,7 +126,7 @@ class VirtualSite:
         views = {}
         for machine in self._cluster.running:
             if (name := machine.name) in names:
-                if is_thorough or name not in self._readers or self._readers[name].node is not machine.node:
+                if is_thorough or name not in self._readers or not self._readers[name].can_read(machine.node):
                     self._readers[name] = _Reader(machine, self._history)
                 views[name] = await self._readers[name].read(services)
         return views
@@ -142,6 +142,7 @@ class _Reader:
 
     def __init__(self, machine: Machine, history: History) -> None:
         self.node = machine.node
+        self._was_cut_off = _is_cut_off_alone(machine.node)
         self._machine = machine
         self._datacenters = history.datacenters
         self._has_datacenters = len(self._datacenters) > 1
@@ -153,6 +154,10 @@ class _Reader:
         self._view: tuple[object, View] | None = None
         self._deployed: dict[str, frozenset[Instance] | None] = {}
         self._lookups: dict[str, tuple[object, dict[str, Lookup]]] = {}
+
+    def can_read(self, node: Node) -> bool:
+        """Return whether its cached responses are still valid. The doubt of `lone_restart` changes none of DNS's."""
+        return node is self.node and _is_cut_off_alone(node) == self._was_cut_off
 
     async def read(self, services: Sequence[str]) -> View:
         native = (await self.http("/v1/cluster/members")).json()
@@ -244,6 +249,10 @@ class _Reader:
         with suppress(TimeoutError):
             return await _unless_waiting(self.node.instances(service, passing=True), None)
         return None
+
+
+def _is_cut_off_alone(node: Node) -> bool:
+    return not node.is_partial and node.completeness.may_lack_members()
 
 
 def _version(instance: EmbeddedInstance) -> Instance:
