@@ -16,6 +16,8 @@ from shoal.simulations.cli.campaign import HOUR_S, JOBS_MAX
 from shoal.simulations.cli.printing import violation_line
 from shoal.simulations.cli.root import EXIT_VIOLATED
 from shoal.simulations.machine import core_count
+from shoal.simulations.operations.bystander_episodes import bystander_history
+from shoal.simulations.operations.generate import generate
 from shoal.simulations.operations.history import History, Operation
 from shoal.simulations.operations.named import NAMED
 from shoal.simulations.operations.trial import HistoryTrial
@@ -35,6 +37,9 @@ SEEDS_SHOWN_MAX = 20
 @click.option("--history", "text", metavar="NAME|STEPS", help="Run this history instead of each seed's random one.")
 @click.option("--turnover", is_flag=True, help="Give every seed a history in which all hosts are replaced.")
 @click.option(
+    "--bystander", is_flag=True, help="Give every seed a history in which a host without services has trouble."
+)
+@click.option(
     "--jobs",
     type=click.IntRange(0, JOBS_MAX),
     metavar="J",
@@ -53,6 +58,7 @@ def command(
     seeds_text: str,
     text: str | None,
     turnover: bool,
+    bystander: bool,
     jobs: int | None,
     attempts: int | None,
     trace: bool,
@@ -65,16 +71,18 @@ def command(
     Examples:
       python -m shoal.simulations operations --seeds 1..100
       python -m shoal.simulations operations --seeds 1..20 --turnover
+      python -m shoal.simulations operations --seeds 1..20 --bystander
       python -m shoal.simulations operations --history only-peer-failed --trace
       python -m shoal.simulations operations --history 'lan 3; split n1; wait 30; heal'
       python -m shoal.simulations operations --history 'lan 9; slow 400 r1; wait 10; deploy 3 r5'
     """
     seeds, history = parse_seeds(seeds_text), None if text is None else _read_history(text)
-    if turnover and history is not None:
-        raise InvalidRequest("--turnover and --history exclude each other: use one of them")
+    if sum((turnover, bystander, history is not None)) > 1:
+        raise InvalidRequest("--turnover, --bystander and --history exclude each other: use one of them")
+    history_of = turnover_history if turnover else bystander_history if bystander else generate
 
     def trial_of(seed: int) -> HistoryTrial:
-        return HistoryTrial.of(seed, turnover_history(seed) if turnover else history, keep_timeline=trace)
+        return HistoryTrial.of(seed, history or history_of(seed), keep_timeline=trace)
 
     if jobs is None:
         jobs = core_count() if len(seeds) > 1 else 0

@@ -34,6 +34,9 @@ Random histories build on that: `history`, `generate`, `episodes` and `named` (w
 and `site_episodes` has the histories for three of them.
 `turnover_episodes` and `turnover_steps` replace hosts and write `entries`, which `entry_reads` looks up. `copies` knows
 who has each write, and `durability` has the promises.
+`bystander_episodes` gives trouble to a host that offers nothing. `outages` knows which services are really down,
+`alarms` reads what would page, and `bystanders` has the promises. `drill` ends a history by cutting the power of every
+service's hosts.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

@@ -4,6 +4,7 @@ Names that end in `_S` are seconds. The other bounds are probe intervals, and ar
 "never", and are no benchmark. Only the bounds on the delay of a catalog change are as tight as the promise.
 """
 
+from math import inf
 from typing import NamedTuple
 
 
@@ -20,6 +21,8 @@ class Timeouts(NamedTuple):
     stop_grace_s: float = 10
     link_timeout_s: float = 0
     """Zero unless it is set."""
+    reap_after_s: float = inf
+    """Every history sets it."""
 
     @property
     def longest_s(self) -> float:
@@ -43,7 +46,9 @@ PROFILES = {
 DOUBT = 45
 """How long a large loss is doubted."""
 REAP = 60
-"""`--reap-after` in every history. It is short, so that waiting past it is cheap."""
+"""`--reap-after` unless a history chooses another. It is short, so that waiting past it is cheap."""
+EPHEMERAL_LISTED_S = 300
+"""How long an ephemeral member stays listed after it has failed or left, unless `--reap-after` is shorter."""
 EARLY = 1
 """By how much a timeout may seem short, because ages are rounded and the oracle only takes samples."""
 LATE = 5
@@ -127,6 +132,17 @@ def path_recheck(member_count: int) -> int:
 def pass_over_s(timeouts: Timeouts, member_count: int) -> float:
     """Return the time for a lookup to pass over a datacenter that is dark, or to which the node has no link."""
     return max(timeouts.longest_s, timeouts.link_timeout_s) + path_recheck(member_count) * timeouts.interval_s
+
+
+def verdict_s(timeouts: Timeouts) -> float:
+    """Return the time from the end of a process to its verdict at every node that has a working peer."""
+    timeouts_s = timeouts.stop_grace_s + timeouts.longest_s + timeouts.link_timeout_s
+    return timeouts_s + DETECTION * timeouts.interval_s
+
+
+def page_s(timeouts: Timeouts) -> float:
+    """Return the time from the end of a service's last host to its page. The survivors may doubt a large loss."""
+    return verdict_s(timeouts) + (DOUBT + LATE) * timeouts.interval_s
 
 
 def entries_max(deployed_count: int) -> int:

@@ -115,7 +115,8 @@ class Datacenters:
     def _missing_members_are_not_denied(self, node: Observer, view: View) -> Breaches:
         """An error in the other datacenter would hide such a denial from the promises about the whole cluster."""
         for member, reason in self._find_undeniable(node, view).items():
-            if frozenset() in view.by_datacenter[member.service].named[member.datacenter].values():
+            results = view.by_datacenter[member.service].named[member.datacenter].values()
+            if member.has_initial_services and frozenset() in results:
                 yield "datacenter/denied", f"{member.service} is denied in {member.datacenter}, although {reason}"
 
     def _find_undeniable(self, node: Observer, view: View) -> dict[Member, str]:

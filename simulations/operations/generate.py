@@ -3,13 +3,17 @@
 from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
+from typing import Any
 
 from shoal.simulations.operations.bounds import PROFILES, REAP, RECOVERY
+from shoal.simulations.operations.bystander_episodes import bystander_history
 from shoal.simulations.operations.episodes import add_datacenter, add_episodes
 from shoal.simulations.operations.history import (
+    BYSTANDER_OPERATIONS,
     CUTS,
     EPISODE_OPERATIONS,
     GENERATED_NODES_MAX,
+    MACHINE_LISTS,
     NAMELESS,
     NODES_MAX,
     RELAY_OPERATIONS,
@@ -32,7 +36,10 @@ SITES_EVERY = 10
 """Seeds 3, 13, 23 and so on are about three datacenters."""
 TURNOVER_AT = 2
 TURNOVER_EVERY = 5
-"""Seeds 2, 7, 12 and so on replace every host. The others are about membership and repair."""
+"""Seeds 2, 7, 12 and so on replace every host."""
+BYSTANDER_AT = 9
+BYSTANDER_EVERY = 10
+"""Seeds 9, 19, 29 and so on have a bystander. The others are about membership and repair."""
 RANDOM_WALK_EVERY = 4
 """Of those, every fourth seed takes independent random steps. The rest consist of episodes."""
 TWO_DATACENTERS_EVERY = 7
@@ -70,15 +77,28 @@ LONG_UPTIME_NODES_MAX = 4
 
 _ENDINGS = (Operation.STOP, Operation.CRASH, Operation.LEAVE, Operation.SCALE_DOWN, Operation.LOSE)
 _NETWORK_FAULTS = (Operation.CUT, Operation.SPLIT, Operation.BLOCK_TCP, Operation.BLOCK_UDP)
-_SCRIPTED = (Operation.WAIT, *EPISODE_OPERATIONS, *RELAY_OPERATIONS, *SITE_OPERATIONS, *TURNOVER_OPERATIONS)
+_SCRIPTED = (
+    Operation.WAIT,
+    *EPISODE_OPERATIONS,
+    *RELAY_OPERATIONS,
+    *SITE_OPERATIONS,
+    *TURNOVER_OPERATIONS,
+    *BYSTANDER_OPERATIONS,
+)
 
 
 def generate(seed: int) -> History:
-    """Return a seed's history."""
+    """Return a seed's history, which ends with a drill."""
+    return replace(_generate_steps(seed), has_drill=True)
+
+
+def _generate_steps(seed: int) -> History:
     if seed % SITES_EVERY == SITES_AT:
         return site_history(seed // SITES_EVERY, Random(f"site history {seed}"))
     if seed % TURNOVER_EVERY == TURNOVER_AT:
         return turnover_history(seed)
+    if seed % BYSTANDER_EVERY == BYSTANDER_AT:
+        return bystander_history(seed)
     if seed % RELAYS_EVERY:
         return generate_small(seed)
     return relay_history(seed // RELAYS_EVERY, Random(f"relay history {seed}"))
@@ -235,6 +255,9 @@ def plainer_cluster(history: History) -> Iterator[History]:
         replace(history, catalog_limit=None),
         replace(history, in_dc2=()),
         replace(history, in_dc3=()),
+        replace(history, has_drill=False),
+        replace(history, chosen_reap_after_s=None),
+        *(replace(history, ephemeral=names) for names in without_parts(history.ephemeral)),
     )
     yield from (one for one in plainer if one != history)
 
@@ -246,12 +269,12 @@ def _without_machine(history: History, number: int) -> History:
     def rename(names: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(renamed.get(name, name) for name in names if name != f"n{number}")
 
+    lists: dict[str, Any] = {field: rename(getattr(history, field)) for field in MACHINE_LISTS.values()}
     return replace(
         history,
         nodes=history.nodes - 1,
         steps=tuple(replace(step, names=rename(step.names)) for step in history.steps),
-        in_dc2=rename(history.in_dc2),
-        in_dc3=rename(history.in_dc3),
+        **lists,
     )
 
 

@@ -8,12 +8,16 @@ The first part gives the profile, the initial number of nodes, and any of these 
     shared-seeds       Every start has the first addresses of n1, n2 and n3 as seeds, even before those machines run.
     first-seed         n1 never has seeds, and is the seed of every other start, as in the README.
     skewed             The machines' wall clocks differ by seconds to a day.
+    drill              After the last step, the hosts of every service lose power, and the survivors must page.
     host-timeout=60    `--host-timeout` on all nodes, in seconds.
     restart-grace=30   Likewise.
     link-timeout=30    Likewise.
+    reap-after=600     Likewise. The default is 60 probe intervals.
     catalog-limit=90   The catalog holds this many entries.
     dc2=n3,n4          These machines, present or future, are in the datacenter dc2. The others are in dc1.
     dc3=n5             Likewise.
+    ephemeral=n3,n4    These machines, present or future, run with `--ephemeral`.
+    bystander=n5       These offer no service. Their troubles must not affect the other machines.
 
 A step acts on all its machines at once. It skips those that it does not apply to, so any part of a history is valid.
 It may also name the initial machines by their position on the relay ring, as r1, r2, ... (see `ranks`).
@@ -35,6 +39,7 @@ GENERATED_NODES_MAX = 8
 WAIT_MAX_S = 86_400
 TIMEOUT_MAX_S = 600
 CATALOG_LIMIT_MAX = 9_999
+REAP_AFTER_MAX_S = 3_600
 SHARED_SEED_COUNT = 3
 MACHINE_NAMES = frozenset(f"n{number + 1}" for number in range(NODES_MAX))
 _RANKS = frozenset(f"r{number + 1}" for number in range(NODES_MAX))
@@ -43,13 +48,17 @@ _SWITCHES = {
     "shared-seeds": "shares_seeds",
     "first-seed": "has_first_seed",
     "skewed": "is_skewed",
+    "drill": "has_drill",
 }
 _NUMBERS = {
     "host-timeout": "host_timeout_s",
     "restart-grace": "restart_grace_s",
     "link-timeout": "link_timeout_s",
+    "reap-after": "chosen_reap_after_s",
     "catalog-limit": "catalog_limit",
 }
+_NUMBERS_MAX = {"reap-after": REAP_AFTER_MAX_S, "catalog-limit": CATALOG_LIMIT_MAX}
+MACHINE_LISTS = {"dc2": "in_dc2", "dc3": "in_dc3", "ephemeral": "ephemeral", "bystander": "bystanders"}
 """Each option's field of `History`."""
 
 
@@ -107,6 +116,9 @@ class Operation(StrEnum):
     BACKUP = "backup"
     RESTORE = "restore"
     SKIP_DAYS = "skip-days"
+    DEREGISTER_ALL = "deregister-all"
+    CLOCK_AHEAD = "clock-ahead"
+    CLOCK_BEHIND = "clock-behind"
     WAIT = "wait"
 
 
@@ -122,6 +134,7 @@ CUTS = (Operation.CUT, Operation.CUT_DC, Operation.SLOW_DC)
 """These need both ends of a link."""
 WRITES = (Operation.PUT_ENTRY, Operation.DELETE_ENTRY)
 """These go through the first machine, to an external entry in the datacenter of the last."""
+CLOCK_CHANGES = (Operation.CLOCK_AHEAD, Operation.CLOCK_BEHIND)
 AMOUNTS_MAX = {
     Operation.DEPLOY: 200,  # instances on each machine
     Operation.DEPLOY_LARGE: 200,
@@ -135,6 +148,8 @@ AMOUNTS_MAX = {
     Operation.PUT_ENTRY: 9,  # the number of the entry; every sample reads each one
     Operation.DELETE_ENTRY: 9,
     Operation.SKIP_DAYS: 365,
+    Operation.CLOCK_AHEAD: 48,  # hours
+    Operation.CLOCK_BEHIND: 48,
 }
 EPISODE_OPERATIONS = (
     Operation.DEPLOY,
@@ -162,6 +177,8 @@ TURNOVER_OPERATIONS = (
     Operation.SKIP_DAYS,
 )
 """The same for those of `turnover_episodes`."""
+BYSTANDER_OPERATIONS = (Operation.DEREGISTER_ALL, *CLOCK_CHANGES)
+"""The same for those of `bystander_episodes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,6 +244,20 @@ class History:
     in_dc2: tuple[str, ...] = ()
     in_dc3: tuple[str, ...] = ()
     link_timeout_s: int | None = None
+    chosen_reap_after_s: int | None = None
+    ephemeral: tuple[str, ...] = ()
+    bystanders: tuple[str, ...] = ()
+    has_drill: bool = False
+
+    @property
+    def has_wrong_clocks(self) -> bool:
+        """Whether the machines' wall clocks may differ at any time."""
+        return self.is_skewed or any(step.operation in CLOCK_CHANGES for step in self.steps)
+
+    @property
+    def checks_alarms(self) -> bool:
+        """Whether the run reads the service verdicts that the nodes export."""
+        return self.has_drill or bool(self.bystanders)
 
     @property
     def has_external_nodes(self) -> bool:
@@ -267,6 +298,7 @@ class History:
             host_timeout_s=self.host_timeout_s or defaults.host_timeout_s,
             restart_grace_s=self.restart_grace_s or defaults.restart_grace_s,
             link_timeout_s=self.link_timeout_s or 0,
+            reap_after_s=self.reap_after_s,
         )
 
     @property
@@ -276,7 +308,7 @@ class History:
 
     @property
     def reap_after_s(self) -> float:
-        return REAP * self.interval_s
+        return self.chosen_reap_after_s or REAP * self.interval_s
 
     @property
     def settings(self) -> dict[str, Any]:
@@ -291,8 +323,9 @@ class History:
     def __str__(self) -> str:
         switches = [word for word, name in _SWITCHES.items() if getattr(self, name)]
         numbers = [f"{word}={getattr(self, name)}" for word, name in _NUMBERS.items() if getattr(self, name)]
-        placement = [f"{datacenter}={','.join(names)}" for datacenter, names in self._placement.items()]
-        head = " ".join((self.profile, str(self.nodes), *switches, *numbers, *placement))
+        machines = {word: getattr(self, name) for word, name in MACHINE_LISTS.items()}
+        lists = [f"{word}={','.join(names)}" for word, names in machines.items() if names]
+        head = " ".join((self.profile, str(self.nodes), *switches, *numbers, *lists))
         return "; ".join((head, *map(str, self.steps)))
 
     @classmethod
@@ -318,14 +351,15 @@ def _parse_option(text: str) -> tuple[str, Any]:
     if text in _SWITCHES:
         return _SWITCHES[text], True
     word, _, value = text.partition("=")
-    if word in DATACENTERS[1:]:
+    if word in MACHINE_LISTS:
         names = value.split(",")
         if not MACHINE_NAMES.issuperset(names):
             raise InvalidRequest(f"{word} takes machines from n1 to n{NODES_MAX}, as in `{word}=n3,n4`")
-        return f"in_{word}", tuple(dict.fromkeys(names))
+        return MACHINE_LISTS[word], tuple(dict.fromkeys(names))
     if word not in _NUMBERS:
-        raise InvalidRequest(f"unknown option {text!r}: use one of {', '.join((*_SWITCHES, *_NUMBERS))}, dc2, dc3")
-    most = CATALOG_LIMIT_MAX if word == "catalog-limit" else TIMEOUT_MAX_S
+        known = ", ".join((*_SWITCHES, *_NUMBERS, *MACHINE_LISTS))
+        raise InvalidRequest(f"unknown option {text!r}: use one of {known}")
+    most = _NUMBERS_MAX.get(word, TIMEOUT_MAX_S)
     return _NUMBERS[word], _parse_number(word, value, most)
 
 

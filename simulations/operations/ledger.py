@@ -8,6 +8,7 @@ from shoal.simulations.operations.conditions import ConditionsLog
 from shoal.simulations.operations.copies import Copies
 from shoal.simulations.operations.losses import Losses
 from shoal.simulations.operations.observer import Observer, Run
+from shoal.simulations.operations.outages import Outages
 from shoal.simulations.operations.truth import Member, State, Truth
 from shoal.simulations.operations.view import View
 
@@ -21,6 +22,7 @@ class Ledger:
         self.losses: dict[Member, Losses] = {}
         self.conditions = ConditionsLog(truth, self.nodes)
         self.copies = Copies(truth, self.conditions)
+        self.outages = Outages(truth)
         self._before_step: dict[Member, tuple[Run, set[Member], set[Member]]] = {}
         """Each node's process, the members that it listed as live, and those of them that it had no doubt about."""
 
@@ -39,6 +41,7 @@ class Ledger:
             node.allow_verdicts(self.peers_of(node))
         self.conditions.record()
         self.copies.advance()
+        self.outages.advance()
 
     def record(self, views: Mapping[Member, View]) -> None:
         """Record the views of all running nodes."""
@@ -149,6 +152,7 @@ class Ledger:
 
     def on_force_leave(self, issuer: Member, member: Member) -> None:
         """Record a force-leave that the issuer has accepted."""
+        self.outages.on_removal(issuer, member)
         self._allow_left(member)
         self.nodes[issuer].run.forced.add(member)
         for node in self._audience(issuer):

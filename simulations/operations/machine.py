@@ -286,11 +286,16 @@ class Machine:
 
     def skip_time(self, seconds: float) -> None:
         """Advance the wall clock and the uptime at once. Timers do not notice, as when a machine is suspended."""
-        self.clock_offset_s += seconds
+        self.shift_clock(seconds)
         self._skipped_s += seconds
         if self._process is not None:
-            self.host.clock_offset_s += seconds
             self.host.skipped_s += seconds
+
+    def shift_clock(self, seconds: float) -> None:
+        """Set the wall clock forward, or back if `seconds` is negative. The node may be running."""
+        self.clock_offset_s += seconds
+        if self._process is not None:
+            self.host.clock_offset_s += seconds
 
     def renumber(self, address: str = "") -> None:
         """Move to another address, by default an unused one. The node may be running."""

@@ -21,6 +21,8 @@ A violation is named after its promise, and the way in which that was broken:
     rejoin       A node that left and is started again doubts until it has rejoined, or for 45 probe intervals.
     returning    A returning member's instances count only once they are current.
     external     An external entry outlives its hosts, and what was removed stays removed. See `durability`.
+    bystander    The troubles of a host that offers nothing change no other host's answers. See `bystanders`.
+    drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
     true-status  Status is healthy only when the cluster is, and always when it is.
 """
 
@@ -31,8 +33,10 @@ from math import inf
 from typing import Any
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.alarms import Service, Verdicts
 from shoal.simulations.operations.allowance import Allowances
 from shoal.simulations.operations.answers import Answers, Breaches, show
+from shoal.simulations.operations.bystanders import Bystanders
 from shoal.simulations.operations.datacenters import Datacenters
 from shoal.simulations.operations.durability import Durability
 from shoal.simulations.operations.entries import Entry
@@ -68,6 +72,7 @@ class Oracle:
         self._lateness = Lateness(ledger, self.counts)
         self._durability = Durability(ledger, self.counts)
         self._allowances = Allowances(ledger.truth, ledger.conditions)
+        self._bystanders = Bystanders(ledger, self.counts)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
         """Record violations at a node."""
@@ -99,6 +104,7 @@ class Oracle:
             self._lookups_pass_over_unusable_datacenters,
             self._lateness.check,
             self._entries_outlive_hosts,
+            self._bystanders.check,
         )
         for member, view in views.items():
             node = self._ledger.nodes[member]
@@ -122,7 +128,7 @@ class Oracle:
     def _denials(self, node: Observer, view: View) -> Iterator[tuple[Member, str]]:
         """Yield the members whose services the node denies, although it should know them."""
         for member in self._truth.current.values():
-            if node.known.get(member, inf) <= self._truth.now and (denying := view.denying(member.service)):
+            if node.known.get(member, inf) <= self._truth.now and (denying := member.denied_by(view)):
                 yield member, f"{_join(denying)} deny {member.service}"
 
     # --- the six promises -----------------------------------------------------------------------
@@ -142,7 +148,8 @@ class Oracle:
                 yield "detector/early", f"{verdict} after an outage of {lasted}; its timeout is {outage.timeout_s:g} s"
 
     def _lacking_services_give_errors(self, node: Observer, view: View) -> Breaches:
-        if denying := view.denying(node.member.service) or view.denying(SHARED_SERVICE):
+        denying = view.denying(node.member.service) or view.denying(SHARED_SERVICE)
+        if denying and node.member.has_initial_services:
             yield "lacking/own", f"{_join(denying)} deny the node's own instance"
         for member, denial in self._denials(node, view):
             if (since := node.run.live_since.get(member)) is not None:
@@ -154,7 +161,7 @@ class Oracle:
         self.counts["views that must doubt a loss"] += 1
         how = "across a restart" if doubt.is_across_restart else "together"
         loss = f"{_names(doubt.lost)} of {doubt.alive_count} members went silent {how} at {doubt.at:.1f} s"
-        if denied := [member for member in doubt.lost if view.denying(member.service)]:
+        if denied := [member for member in doubt.lost if member.denied_by(view)]:
             since = f"{self._truth.now - doubt.counts_from:.1f} s into the doubt"
             yield "doubt/skipped", f"the services of {_names(denied)} are denied {since}, although {loss}"
         if doubt.is_isolation and doubt.has_all_verdicts:
@@ -208,7 +215,8 @@ class Oracle:
     def _seeds_do_not_hold_a_node_up(self, node: Observer, view: View) -> Breaches:
         member, run = node.member, node.run
         bound_s = bounds.NEW_NODE_S if run.is_new else bounds.RESTARTED_NODE_S
-        if not view.serves(member.service) and self._is_overdue(member.started_at + bound_s):
+        lacks_own_service = member.has_initial_services and not view.serves(member.service)
+        if lacks_own_service and self._is_overdue(member.started_at + bound_s):
             yield "seeds/own", f"the node does not serve its own service {bound_s} s after its start"
         is_alone = run.is_new and not node.has_had_peer and not node.paths.connected
         must_start_cluster = is_alone and member.host in member.seeds
@@ -287,7 +295,7 @@ class Oracle:
     def _node_that_left_doubts(self, node: Observer, view: View) -> Breaches:
         if node.left_behind and self._truth.now < self._after(node.member.started_at, bounds.DOUBT - bounds.EARLY):
             self.counts["views that must doubt after a leave"] += 1
-            if denied := [one for one in node.left_behind if one.has_process and view.denying(one.service)]:
+            if denied := [one for one in node.left_behind if one.has_process and one.denied_by(view)]:
                 yield "rejoin/denied", f"the services of {_names(denied)} are denied before the node has rejoined"
 
     def check_rejected(self, member: Member, view: View, status: Any) -> None:
@@ -295,7 +303,7 @@ class Oracle:
         self.counts["views of a rejected node"] += 1
         if view.is_ready or any(map(view.denying, view.lookups)):
             self.report(member, [("rejected/cluster", "the node is ready or denies services, with a retired key")])
-        if not view.serves(member.service):
+        if member.has_initial_services and not view.serves(member.service):
             self.report(member, [("rejected/own", "the node does not serve its own service")])
         if "key" not in str(status["findings"]):
             self.report(member, [("rejected/status", "status does not name the key")])
@@ -356,7 +364,7 @@ class Oracle:
             if since == truth.now and self._is_long_dead(node, member):
                 yield "dead/ghost", f"{state}, although it is down and the other nodes declared it failed long ago"
         for (member, status, _), since in node.run.kept_since.items():
-            if truth.now > self._after(since, bounds.REAP + bounds.LATE):
+            if truth.now > self._after(since + truth.timeouts.reap_after_s, bounds.LATE):
                 yield "dead/unreaped", f"{member.name} has been listed as {status} since {since:.1f} s"
 
     def _is_long_dead(self, node: Observer, member: Member) -> bool:
@@ -372,7 +380,7 @@ class Oracle:
         for member in node.run.told - node.may_see_left:
             if self._after(self._truth.now, bounds.EARLY) < member.announced_until:
                 self.counts["views of an announced restart"] += 1
-                if node.status_of(member) != "alive" or view.denying(member.service):
+                if node.status_of(member) != "alive" or member.denied_by(view):
                     found = show_lookup(view.lookups[member.service]["DNS"])
                     state = f"{member.name} is {node.status_of(member)} at {found}"
                     yield (
@@ -443,12 +451,20 @@ class Oracle:
         self.report(member, self._datacenters.check_status(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._lateness.check_status(self._ledger.nodes[member], status, asked_at))
 
+    def check_findings(self, member: Member, status: Any, paged: set[Service], asked_at: float) -> None:
+        """Check what a status report pages for. Unlike in `check_status`, the view may have changed meanwhile."""
+        self.report(member, self._bystanders.check_status(self._ledger.nodes[member], status, paged, asked_at))
+
+    def check_exported(self, member: Member, verdicts: Verdicts) -> None:
+        """Check the service verdicts in a node's metrics."""
+        self.report(member, self._bystanders.check_exported(self._ledger.nodes[member], verdicts))
+
     def _status_is_true(self, node: Observer, status: Any, asked_at: float) -> Breaches:
         assert node.view is not None
         if +Counter(status["members"]) != Counter(member.status for member in node.view.members.values()):
             yield "one-story/status", f"status counts {status['members']}, unlike the member list"
         is_quiet = asked_at > self._after(self._truth.stepped_at, bounds.RECOVERY)
-        problem = _find_shown_problem(node.view) or (self._find_hidden_problem(node) if is_quiet else "")
+        problem = _find_shown_problem(node, node.view) or (self._find_hidden_problem(node) if is_quiet else "")
         if status["verdict"] == "healthy" and problem:
             yield "true-status/healthy", f"status is healthy, although {problem}"
         is_nearly_full = node.catalog_use()[0] >= bounds.WARNING_SHARE
@@ -490,6 +506,8 @@ class Oracle:
                 return self._is_skewed
             case "service-down" | "service-degraded":
                 return any(member.check == "critical" or member.instances[DEPLOYED_SERVICE] for member in members)
+            case "service-lost" | "datacenter-down":  # `bystanders` says which of these are true
+                return any(member.is_ephemeral for member in members)
             case "small-mtu":
                 recheck_s = self._truth.seconds(bounds.path_recheck(len(members))) + bounds.STATUS_CACHE_S
                 recent = self._ledger.conditions.since(node.member, self._truth.now - recheck_s)
@@ -507,7 +525,8 @@ def _find_stale(view: View, member: Member) -> str:
     """Describe how a view differs from what a listed member has registered, if it does."""
     if (tag := view.members[member.id].tag) != member.tag:
         return f"the tag of {member.name} is {tag!r} instead of {member.tag!r}"
-    expected = {SHARED_SERVICE: True, member.service: True, CHANGING_SERVICE: member.check == "passing"}
+    expected = dict.fromkeys((SHARED_SERVICE, member.service), member.has_initial_services)
+    expected[CHANGING_SERVICE] = member.check == "passing"
     for service, is_passing in expected.items():
         found = view.lookups[service]["DNS"]
         if (member.host in (found or ())) != is_passing:
@@ -524,12 +543,13 @@ def _find_stale_instances(view: View, member: Member) -> str:
     return f"{DEPLOYED_SERVICE} still has {show(surplus)}" if (surplus := listed - registered) else ""
 
 
-def _find_shown_problem(view: View) -> str:
+def _find_shown_problem(node: Observer, view: View) -> str:
     if view.is_partial:
         return "the view is partial"
     if not view.is_ready:
         return "/readyz fails"
-    failed = [member.name for member in view.members.values() if member.status == "failed"]
+    ephemeral = {member.id for member in node.others if member.is_ephemeral}
+    failed = [one.name for id, one in view.members.items() if one.status == "failed" and id not in ephemeral]
     return f"{_join(failed)} has failed" if failed else ""
 
 

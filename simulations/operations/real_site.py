@@ -21,6 +21,7 @@ import trio
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply, decode_reply, encode_question
 from shoal.simulations.operations.history import (
+    BYSTANDER_OPERATIONS,
     EPISODE_OPERATIONS,
     NODES_MAX,
     SHARED_SEED_COUNT,
@@ -47,10 +48,12 @@ READS_MAX = 20
 
 def run_on_agents(history: History, directory: Path) -> Runner:
     """Run a history in real time, and return the finished run. Raises `ValueError` if it needs the simulation."""
-    simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS, *SITE_OPERATIONS, *TURNOVER_OPERATIONS)
-    has_simulated_option = history.is_skewed or history.catalog_limit or history.in_dc2
+    simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS, *SITE_OPERATIONS, *TURNOVER_OPERATIONS, *BYSTANDER_OPERATIONS)
+    options_in_use = (history.is_skewed, history.catalog_limit, history.in_dc2, history.ephemeral)
+    has_simulated_option = any(options_in_use) or history.checks_alarms
     if has_simulated_option or any(step.operation in simulated for step in history.steps):
-        raise ValueError(f"these exist only in the simulation: skewed, catalog-limit, dc2, {', '.join(simulated)}")
+        words = ("skewed", "catalog-limit", "dc2", "ephemeral", "bystander", "drill", *simulated)
+        raise ValueError(f"these exist only in the simulation: {', '.join(words)}")
 
     async def main(site: RealSite) -> Runner:
         runner = Runner(history, site)

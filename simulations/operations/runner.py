@@ -6,13 +6,16 @@ from dataclasses import replace
 from functools import partial
 from hashlib import blake2b
 from http import HTTPStatus
+from math import inf
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 import trio
 
 from shoal.simulations.operations import bounds
+from shoal.simulations.operations.alarms import read_paged, read_verdicts
 from shoal.simulations.operations.chatter import Chatter
 from shoal.simulations.operations.deploys import Deploys
+from shoal.simulations.operations.drill import Drill
 from shoal.simulations.operations.entries import Entry
 from shoal.simulations.operations.entry_reads import watch_entry
 from shoal.simulations.operations.front_ends import HttpReply
@@ -47,7 +50,10 @@ STATUS_WAIT_INTERVALS = 5
 """Status is requested after waits of at least this length. It takes time, which would distort a shorter one."""
 ENDING_INTERVALS_MAX = 400
 """More than any chain of the oracle's deadlines."""
+SCRAPE_INTERVALS = 5
+"""The least time between two reads of the exported verdicts, in a history with a bystander."""
 BOOT_S = 3.0
+HOUR_S = 3_600
 DAY_S = 86_400
 JOURNAL_PAGE_MAX = 1_000
 
@@ -134,7 +140,8 @@ class Runner:
         self._began = trio.current_time()
         self._shown: dict[str, str] = {}
         self._shown_at = 0.0
-        self.oracle = Oracle(self._ledger, is_skewed=history.is_skewed)
+        self._scraped_at = -inf
+        self.oracle = Oracle(self._ledger, is_skewed=history.has_wrong_clocks)
         self._turnover = Turnover(self._ledger, self.oracle, self._simulated_machine, self._advance)
         self.timeline: list[Moment] = []
 
@@ -171,10 +178,20 @@ class Runner:
         ranks = rank(truth.members)
         for written in self._history.steps:
             step = replace(written, names=tuple(ranks.get(name, name) for name in written.names))
-            self.timeline.append(Moment(truth.now, "", "step", str(step)))
-            await (self._wait(step.seconds) if step.operation is Operation.WAIT else self._perform(step))
+            await self._take_step(step)
             if until_rule in self.oracle.violations:
                 return
+        await self._settle(until_rule)
+        if self._history.has_drill and until_rule not in self.oracle.violations:
+            drill = Drill(self._ledger, self.oracle, self._simulated_machine, self._take_step, self._watch)
+            await drill.run(self._add_witness)
+
+    async def _take_step(self, step: Step) -> None:
+        self.timeline.append(Moment(self._truth.now, "", "step", str(step)))
+        await (self._wait(step.seconds) if step.operation is Operation.WAIT else self._perform(step))
+
+    async def _settle(self, until_rule: str) -> None:
+        truth = self._truth
         await self._watch(truth.stepped_at + truth.seconds(bounds.RECOVERY) + FIRST_SAMPLE_S - truth.now)
         # Whatever is still wrong must either come right or miss its deadline.
         for _ in range(ENDING_INTERVALS_MAX):
@@ -232,14 +249,27 @@ class Runner:
                 self._shown[name] = text
                 self._shown_at = truth.now
                 self.timeline.append(Moment(truth.now, name, "view", text))
+        if self._history.bystanders and truth.now >= self._scraped_at + truth.seconds(SCRAPE_INTERVALS):
+            await self._scrape()
         return views
+
+    async def _scrape(self) -> None:
+        self._scraped_at = self._truth.now
+        for member in self._truth.running:
+            if not member.is_bystander:
+                self.oracle.check_exported(member, await read_verdicts(self._machines[member.name]))
 
     async def _check_status(self) -> None:
         before, reports = await self._observe(is_thorough=True), {}
         asked_at = self._truth.now
 
         async def ask(member: Member) -> None:
-            reports[member] = await self._machines[member.name].status()
+            machine = self._machines[member.name]
+            reports[member] = status = await machine.status()
+            if self._history.bystanders:
+                paged = await read_paged(machine, status)
+                self._truth.now = self._clock()
+                self.oracle.check_findings(member, status, paged, asked_at)
 
         await _for_each(ask, before)
         for member, view in (await self._observe()).items():
@@ -275,6 +305,7 @@ class Runner:
         if operation is Operation.RESTORE:
             members = list(filter(self._turnover.can_restore, members))
         self._ledger.begin_step(may_interfere=operation is not Operation.FORCE_LEAVE)
+        self._ledger.outages.on_step(step)
         actions: dict[Operation, tuple[Callable[[Member], Awaitable[None]], ...]] = {
             Operation.START: (self._start,),
             Operation.STOP: (self._stop,),
@@ -298,6 +329,9 @@ class Runner:
             Operation.SIDECAR: (self._add_sidecar,),
             Operation.REGISTER: (self._register,),
             Operation.DEREGISTER: (self._deregister,),
+            Operation.DEREGISTER_ALL: (self._deregister, self._deregister_initial_services),
+            Operation.CLOCK_AHEAD: (partial(self._shift_clock, hours=step.amount),),
+            Operation.CLOCK_BEHIND: (partial(self._shift_clock, hours=-step.amount),),
             Operation.EXTERNAL: (self._register_external,),
             Operation.FAIL_CHECK: (partial(self._set_check, status="critical"),),
             Operation.PASS_CHECK: (partial(self._set_check, status="passing"),),
@@ -360,13 +394,32 @@ class Runner:
             self._simulated_machine(successor.name).renumber(successor.host)
             await self._start(successor)
 
-    def _add_member(self) -> Member | None:
+    def _add_member(self, *, is_witness: bool = False) -> Member | None:
         if (count := len(self._truth.current)) == NODES_MAX:
             return None
         name = f"n{count + 1}"
         machine = self._machines.get(name) or self._create()
-        self._ledger.add(member := Member(name, machine.address, self._history.datacenter_of(name)))
+        return self._add_identity(name, machine.address, is_witness=is_witness)
+
+    def _add_identity(self, name: str, host: str, *, is_witness: bool = False) -> Member:
+        member = Member(name, host, self._history.datacenter_of(name))
+        member.is_bystander = name in self._history.bystanders
+        member.is_ephemeral = name in self._history.ephemeral
+        if member.is_bystander or is_witness:
+            member.instances[SHARED_SERVICE].clear()
+            self._simulated_machine(name).services = []
+        self._ledger.add(member)
         return member
+
+    async def _add_witness(self) -> None:
+        """Start a machine without services for the drill. The seeds that the history would give it may be gone."""
+        seeds = [self._machines[member.name] for member in self._truth.running]
+        self._ledger.begin_step(may_interfere=True)
+        if member := self._add_member(is_witness=True):
+            self.timeline.append(Moment(self._truth.now, "", "step", f"add {member.name} as a witness"))
+            await self._start(member, seeds)
+        self._ledger.end_step()
+        await self._observe()
 
     def _seeds_of(self, member: Member) -> Sequence[Seed]:
         if self._history.shares_seeds:
@@ -377,10 +430,10 @@ class Runner:
             return []
         return [self._machines[name] for name in self._truth.current if name != member.name]
 
-    async def _start(self, member: Member) -> None:
+    async def _start(self, member: Member, seeds: Sequence[Seed] = ()) -> None:
         if member.has_process:
             return
-        seeds = self._seeds_of(member)
+        seeds = seeds or self._seeds_of(member)
         member.state = State.EXITED  # the host is up before the process listens
         self._advance()
         await self._machines[member.name].start(seeds)
@@ -424,7 +477,8 @@ class Runner:
 
     async def _wipe(self, member: Member) -> None:
         self._machines[member.name].wipe()
-        self._ledger.add(Member(member.name, member.host, member.datacenter, has_sidecar=member.has_sidecar))
+        successor = self._add_identity(member.name, member.host)
+        successor.has_sidecar = member.has_sidecar
 
     async def _renumber(self, member: Member) -> None:
         self._machines[member.name].renumber()
@@ -439,6 +493,9 @@ class Runner:
         if member.state is State.PAUSED:
             self._ledger.on_resume(member)
             self._machines[member.name].resume()
+
+    async def _shift_clock(self, member: Member, hours: int) -> None:
+        self._simulated_machine(member.name).shift_clock(hours * HOUR_S)
 
     async def _add_sidecar(self, member: Member) -> None:
         self._machines[member.name].add_sidecar()
@@ -466,6 +523,17 @@ class Runner:
     async def _deregister(self, member: Member) -> None:
         if member.check and await self._change(member, "DELETE", f"/v1/cluster/registrations/{CHANGING_SERVICE}"):
             member.set_check(None, self._truth.now)
+
+    async def _deregister_initial_services(self, member: Member) -> None:
+        if member.state is not State.RUNNING or not member.has_initial_services:
+            return
+        # The truth changes first, because a watcher may be faster than the response.
+        instances = member.instances[SHARED_SERVICE]
+        member.removed_at |= dict.fromkeys(instances, self._clock())
+        member.undeployed.update(instances)
+        instances.clear()
+        for service in (SHARED_SERVICE, member.service):
+            await self._change(member, "DELETE", f"/v1/cluster/registrations/{service}")
 
     async def _set_check(self, member: Member, status: str) -> None:
         target = f"/v1/cluster/heartbeats/{CHANGING_SERVICE}"

@@ -7,6 +7,7 @@ from typing import Self
 from unittest.mock import patch
 
 from shoal.protocol.swim.members import fact_store
+from shoal.protocol.wire.statement import CAPABILITIES, EXPORTS_CATALOG
 from shoal.simulations.campaign.trial import Trial, run_trial
 from shoal.simulations.operations.cluster import Cluster, simulate
 from shoal.simulations.operations.generate import SHRINK_PASSES, generate
@@ -46,7 +47,12 @@ class HistoryTrial(Trial):
             await runner.run(self.until_rule)
             return runner
 
-        with patch.object(fact_store, "FACTS_TOTAL_MAX", history.catalog_limit or fact_store.FACTS_TOTAL_MAX):
+        # Only a node with an HTTP listener exports service verdicts, and a simulated node opens none.
+        capabilities = CAPABILITIES | EXPORTS_CATALOG if history.checks_alarms else CAPABILITIES
+        with (
+            patch.object(fact_store, "FACTS_TOTAL_MAX", history.catalog_limit or fact_store.FACTS_TOTAL_MAX),
+            patch("shoal.node.startup.CAPABILITIES", capabilities),
+        ):
             runner = simulate(script, seed=self.seed, profile=history.profile, **history.settings)
         return Result(
             scenario=self.scenario,

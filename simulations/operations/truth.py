@@ -8,8 +8,14 @@ from math import inf
 
 from shoal.simulations.operations.bounds import Timeouts
 from shoal.simulations.operations.links import Links
-from shoal.simulations.operations.machine import DEPLOYED_SERVICE, SERVICE_PORT, SHARED_SERVICE, own_service
-from shoal.simulations.operations.view import Instance
+from shoal.simulations.operations.machine import (
+    CHANGING_SERVICE,
+    DEPLOYED_SERVICE,
+    SERVICE_PORT,
+    SHARED_SERVICE,
+    own_service,
+)
+from shoal.simulations.operations.view import Instance, View
 
 
 class State(Enum):
@@ -31,6 +37,8 @@ class Member:
     id: str = ""
     state: State = State.OFF
     has_sidecar: bool = False
+    is_ephemeral: bool = False
+    is_bystander: bool = False
     started_at: float = 0.0
     seeds: frozenset[str] = frozenset()
     """The addresses that its latest process was told to join."""
@@ -65,6 +73,25 @@ class Member:
     @property
     def service(self) -> str:
         return own_service(self.name)
+
+    @property
+    def has_initial_services(self) -> bool:
+        """Whether it offers `SHARED_SERVICE` and its own `service`. They are registered and removed together."""
+        return bool(self.instances[SHARED_SERVICE])
+
+    @property
+    def services(self) -> list[str]:
+        """The names of the services that it has registered, whatever their health."""
+        names = [SHARED_SERVICE, self.service] if self.has_initial_services else []
+        if self.check is not None:
+            names.append(CHANGING_SERVICE)
+        if self.instances[DEPLOYED_SERVICE]:
+            names.append(DEPLOYED_SERVICE)
+        return names
+
+    def denied_by(self, view: View) -> list[str]:
+        """Return the front ends that say that its own service has no instance, although it offers one."""
+        return view.denying(self.service) if self.has_initial_services else []
 
     @property
     def has_process(self) -> bool:

@@ -62,6 +62,7 @@ class _Script:
             nodes=sum(sizes),
             is_seeded=seeding == "seeded",
             is_skewed=rng.random() < SKEWED_SHARE,
+            has_drill=True,
         )
         self._rng = rng
         self._steps: list[Step] = []

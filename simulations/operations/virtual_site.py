@@ -74,6 +74,8 @@ class VirtualSite:
     def create(self) -> Machine:
         machine = self._cluster.create(key_file=self._key_files[-1])
         machine.settings["datacenter"] = self._history.datacenter_of(machine.name)
+        if machine.name in self._history.ephemeral:
+            machine.settings["ephemeral"] = True
         if self._history.is_skewed:
             machine.clock_offset_s = CLOCK_OFFSETS_S[(len(self._cluster.machines) - 1) % len(CLOCK_OFFSETS_S)]
         machine.skip_time(self._skipped_s)

@@ -30,6 +30,9 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
         "catalog_limit",
         "in_dc2",
         "in_dc3",
+        "chosen_reap_after_s",
+        "ephemeral",
+        "bystanders",
     ],
 )
 def test_a_hundred_seeds_cover_every_option(option):
@@ -49,6 +52,15 @@ def test_written_history_may_have_up_to_eighteen_nodes():
 def test_machine_keeps_its_datacenter_when_the_shrinker_renumbers_it():
     smaller = map(str, plainer_cluster(History.parse("lan 3 dc2=n2,n3; split n3")))
     assert list(smaller) == ["lan 2 dc2=n2; split n2", "lan 2 dc2=n1,n2; split n2", "lan 3; split n3"]
+
+
+def test_machine_keeps_its_role_when_the_shrinker_renumbers_it():
+    history = History.parse("lan 3 ephemeral=n2 bystander=n3; split n2 n3")
+    assert str(next(plainer_cluster(history))) == "lan 2 ephemeral=n1 bystander=n2; split n1 n2"
+
+
+def test_every_generated_history_ends_with_a_drill():
+    assert all(history.has_drill for history in HISTORIES)
 
 
 def test_shrinker_renumbers_ring_positions_too():
@@ -77,6 +89,9 @@ def test_options_become_settings():
         "dc2=n19",
         "dc3=r1",
         "dc2=n2 dc3=n2",
+        "reap-after=3601",
+        "ephemeral",
+        "bystander=r1",
     ],
 )
 def test_malformed_option_is_rejected(options):
@@ -110,6 +125,8 @@ def test_generated_and_shrunk_histories_can_be_replayed_from_their_text():
         "slow 401 n1",
         "mtu n1",
         "cut-dc n1",
+        "clock-ahead n1",
+        "clock-behind 49 n1",
         "stop r19",
     ],
 )

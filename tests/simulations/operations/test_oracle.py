@@ -50,6 +50,10 @@ def broken_rules(text, until_rule=""):
         "conditions",
         "allowance",
         "lateness",
+        "alarms",
+        "outages",
+        "bystanders",
+        "drill",
     ],
 )
 def test_oracle_imports_nothing_from_the_product(module):

@@ -1,0 +1,163 @@
+"""The drill that ends a history: cut the power of every service's hosts, and check that the survivors page.
+
+A history can disarm an alarm without any visible effect. For example, a node records a loss by mistake, the cluster
+dismisses that record, and the dismissal later hides a true loss of the same service. Every lookup and every status
+report is right until the service dies, so the drill makes it die.
+
+The drill first ends all network faults and pauses. Every ordinary host has services, so it adds *witnesses*, which have
+none, until two such hosts run. It then cuts the power in two rounds. The first takes half of the hosts, so that nodes
+that have been through the history must page. The second takes the rest, which is often a large loss.
+
+    drill/status     A survivor's status has no critical finding that reports the service as down.
+    drill/exported   No survivor exports a verdict on the service, or one exports that it is not down.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator
+from itertools import chain
+
+import trio
+
+from shoal.simulations.operations import bounds
+from shoal.simulations.operations.alarms import Service, Verdicts, read_paged, read_verdicts
+from shoal.simulations.operations.history import Operation, Step
+from shoal.simulations.operations.ledger import Ledger
+from shoal.simulations.operations.machine import Machine
+from shoal.simulations.operations.oracle import Oracle
+from shoal.simulations.operations.truth import Member, State
+
+SURVIVORS_MIN = 2
+"""A single survivor would be isolated, and would rightly report its services as unknown."""
+POLL_INTERVALS = 3
+"""A page can end after `reap_after`, of which doubt may take most, so the drill looks for it this often."""
+
+Silence = tuple[Member, str, str]
+"""A survivor that does not page, the rule that this breaks, and what was observed."""
+
+
+class Drill:
+    """Performs the drill. `take_step` performs a step, and `watch` lets some seconds pass under the oracle's eyes."""
+
+    def __init__(
+        self,
+        ledger: Ledger,
+        oracle: Oracle,
+        machine: Callable[[str], Machine],
+        take_step: Callable[[Step], Awaitable[None]],
+        watch: Callable[[float, float], Awaitable[None]],
+    ) -> None:
+        self._ledger = ledger
+        self._truth = ledger.truth
+        self._oracle = oracle
+        self._machine = machine
+        self._take_step = take_step
+        self._watch = watch
+
+    async def run(self, add_witness: Callable[[], Awaitable[None]]) -> None:
+        """Run both rounds. `add_witness` does nothing if the history has used up the machines."""
+        await self._end_faults()
+        # A limited catalog has no capacity for further members.
+        if self._truth.running and self._truth.catalog_limit is None:
+            for _ in range(SURVIVORS_MIN - sum(not member.services for member in self._truth.running)):
+                await add_witness()
+        if not await self._converge():
+            self._oracle.counts["drills skipped for lack of one cluster"] += 1
+            return
+        by_need = sorted(self._truth.running, key=lambda member: bool(member.services))
+        victims = [member for member in by_need[SURVIVORS_MIN:] if member.services]
+        half = len(victims) // 2
+        for members in filter(None, (victims[:half], victims[half:])):
+            await self._cut_power(members)
+
+    async def _end_faults(self) -> None:
+        await self._take_step(Step(Operation.HEAL))
+        if paused := tuple(member.name for member in self._truth.members if member.state is State.PAUSED):
+            await self._take_step(Step(Operation.RESUME, paused))
+
+    async def _converge(self) -> bool:
+        """Wait until the running nodes have known each other for a while. Return false if they never do.
+
+        The oracle says when they must. A history may also end with groups that have no way to find each other.
+        """
+        truth = self._truth
+        deadline = truth.now + truth.seconds(bounds.SLOW_RECOVERY)
+        while truth.now < deadline:
+            await self._poll()
+            if all(map(self._knows_everyone, truth.running)):
+                return True
+        return False
+
+    def _knows_everyone(self, member: Member) -> bool:
+        run = self._ledger.nodes[member].run
+        others = set(self._truth.running) - {member}
+        steady_at = self._truth.now - self._truth.seconds(bounds.SPREAD)
+        is_steady = all(since <= steady_at for since in run.live_since.values()) and run.partial_at <= steady_at
+        return is_steady and run.live_since.keys() == others and others <= run.up_to_date
+
+    async def _poll(self) -> None:
+        await self._watch(self._truth.seconds(POLL_INTERVALS), self._truth.seconds(1))
+
+    def _find_services_that_must_page(self, victims: list[Member]) -> list[Service]:
+        """Return the services that have no host left once these have lost power."""
+        outages = self._ledger.outages
+        hosts = {service: outages.hosts_of(service) for service in outages.services}
+        return [service for service, members in hosts.items() if members and set(members).issubset(victims)]
+
+    async def _cut_power(self, victims: list[Member]) -> None:
+        truth = self._truth
+        services = self._find_services_that_must_page(victims)
+        await self._take_step(Step(Operation.LOSE, tuple(member.name for member in victims)))
+        deadline = truth.now + bounds.page_s(truth.timeouts)
+        # A page ends when its hosts are reaped. With a short `reap_after`, the doubt of a large loss can outlast that.
+        reaped_at = truth.now + truth.timeouts.reap_after_s
+        was_due = deadline < reaped_at
+        silences: dict[Service, list[Silence]] = {service: [] for service in services}
+        while silences and truth.now <= min(deadline, reaped_at):
+            await self._poll()
+            if self._are_verdicts_final(victims) or truth.now > deadline:
+                silences = await self._find_silent_services(list(silences))
+                was_due |= truth.now < reaped_at
+        if silences and not was_due:
+            self._oracle.counts["services of drills reaped while in doubt"] += len(silences)
+            return
+        self._oracle.counts["services in drills"] += len(services)
+        for member, rule, text in chain.from_iterable(silences.values()):
+            self._oracle.report(member, [(rule, f"{text}, although its hosts have lost power")])
+
+    def _are_verdicts_final(self, victims: list[Member]) -> bool:
+        """Return whether every survivor has a verdict on each victim, and has had no doubt since the last poll."""
+        runs = [self._ledger.nodes[member].run for member in self._truth.running]
+        polled_at = self._truth.now - self._truth.seconds(POLL_INTERVALS)
+        return all(run.partial_at < polled_at and run.live_since.keys().isdisjoint(victims) for run in runs)
+
+    async def _find_silent_services(self, services: list[Service]) -> dict[Service, list[Silence]]:
+        critical = await self._ask_status()
+        exported = {member: await read_verdicts(self._machine(member.name)) for member in self._truth.running}
+        found = {service: list(_find_silences(service, critical, exported)) for service in services}
+        return {service: silences for service, silences in found.items() if silences}
+
+    async def _ask_status(self) -> dict[Member, set[Service]]:
+        """Return the services for which each survivor's status is critical."""
+        critical: dict[Member, set[Service]] = {member: set() for member in self._truth.running}
+
+        async def ask(member: Member) -> None:
+            machine = self._machine(member.name)
+            critical[member] = await read_paged(machine, await machine.status())
+
+        async with trio.open_nursery() as nursery:
+            for member in critical:
+                nursery.start_soon(ask, member)
+        return critical
+
+
+def _find_silences(
+    service: Service, critical: dict[Member, set[Service]], exported: dict[Member, Verdicts]
+) -> Iterator[Silence]:
+    for member, services in critical.items():
+        if service not in services:
+            yield member, "drill/status", f"status is not critical for {service}"
+    # The alert needs one exporter that finds the service down, and no exporter that disagrees.
+    dissenting = [member for member, verdicts in exported.items() if verdicts.get(service) is False]
+    for member in dissenting:
+        yield member, "drill/exported", f"the exported verdict on {service} is not down"
+    if exported and not any(service in verdicts for verdicts in exported.values()):
+        yield next(iter(exported)), "drill/exported", f"no survivor exports a verdict on {service}"
