@@ -36,7 +36,7 @@ and `site_episodes` has the histories for three of them.
 who has each write, and `durability` has the promises.
 `bystander_episodes` gives trouble to a host that offers nothing. `outages` knows which services are really down,
 `alarms` reads what would page, and `bystanders` has the promises. `drill` ends a history by cutting the power of every
-service's hosts.
+service's hosts. `lone_restart` has the one case in which the interfaces may disagree.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

@@ -15,11 +15,16 @@ COUNTERPARTS = {"Consul": "DNS", "Nomad": "native"}
 """The front end that covers the same datacenters as each dialect."""
 
 
-def excuse_lone_restart(truth: Truth, node: Observer, view: View) -> View:
-    """Return the view with empty results in place of those errors, if the node may have such a doubt."""
+def may_doubt_alone(truth: Truth, node: Observer, view: View) -> bool:
+    """Return whether a node may have such a doubt."""
     ends_at = node.member.started_at + truth.seconds(bounds.DOUBT + bounds.EARLY)
     lists_failure = any(member.status == "failed" for member in view.members.values())
-    if node.run.is_new or len(view.live) > 1 or not lists_failure or truth.now > ends_at:
+    return not node.run.is_new and len(view.live) <= 1 and lists_failure and truth.now <= ends_at
+
+
+def excuse_lone_restart(truth: Truth, node: Observer, view: View) -> View:
+    """Return the view with empty results in place of those errors, if the node may have such a doubt."""
+    if not may_doubt_alone(truth, node, view):
         return view
     deployed = dict(view.deployed)
     if deployed.get("embedding") == frozenset() and deployed["Consul"] is None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from shoal.simulations.operations.copies import Holdings
 from shoal.simulations.operations.entries import Entry, nth_address
 from shoal.simulations.operations.ledger import Ledger
+from shoal.simulations.operations.lone_restart import may_doubt_alone
 from shoal.simulations.operations.machine import DEPLOYED_SERVICE, Machine
 from shoal.simulations.operations.observer import Observer
 from shoal.simulations.operations.oracle import Oracle
@@ -53,10 +54,16 @@ class Turnover:
         self._advance()
         is_accepted = reply.status == HTTPStatus.OK
         copies.end_write(member, write, is_accepted=is_accepted)
-        view = self._ledger.nodes[member].view
-        must_accept = view is not None and not view.is_partial and entry.datacenter == member.datacenter
-        if must_accept and not is_accepted:
+        if not is_accepted and self._must_accept(member, entry, is_removal=is_removal):
             self._oracle.report(member, [("changes/rejected", f"PUT {route} returns {reply.status}")])
+
+    def _must_accept(self, member: Member, entry: Entry, *, is_removal: bool) -> bool:
+        node = self._ledger.nodes[member]
+        if node.view is None or node.view.is_partial or entry.datacenter != member.datacenter:
+            return False
+        # A node cannot remove an entry that only its silent peer may have.
+        is_unknown = not node.view.entries[entry]["DNS"]
+        return not (is_removal and is_unknown and may_doubt_alone(self._truth, node, node.view))
 
     async def prune(self, issuer: Member) -> None:
         """Prune every member that a node lists or misses and that has no process, with or without a verdict."""

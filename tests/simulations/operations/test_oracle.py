@@ -54,6 +54,7 @@ def broken_rules(text, until_rule=""):
         "outages",
         "bystanders",
         "drill",
+        "lone_restart",
     ],
 )
 def test_oracle_imports_nothing_from_the_product(module):
