@@ -59,5 +59,15 @@ _TEXTS = {
     "restored-after-its-replacement": (
         "lan 2 seeded; backup n1; restart n1; recreate n1; wait 24; split n1; restore n1; wait 26; heal; wait 40"
     ),
+    "restart-without-only-peer": "lan 2 dc2=n2; put-entry 1 n1; lose n2; split n2; start n2; wait 25; wait 30",
+    "late-network-then-outage": (
+        "lan 3 drill reap-after=3600 ephemeral=n1,n3 bystander=n2; lose n2; split n2; start n2; wait 8; heal"
+    ),
+    "job-retired-behind-a-cable": (
+        "lan 4 ephemeral=n1 bystander=n3; split n3; deregister-all n1; wait 8; lose n1; wait 27; heal"
+    ),
+    "forgotten-during-a-suspension": (
+        "lan 4 bystander=n2; pause n2; split n2; leave n1; lose n1; wait 70; add; wait 6; heal; resume n2"
+    ),
 }
 NAMED = {name: History.parse(text) for name, text in _TEXTS.items()}
