@@ -476,7 +476,9 @@ class Oracle:
                     yield "true-status/unhealthy", f"nothing is wrong, but status says: {finding['summary']}"
 
     def _find_hidden_problem(self, node: Observer) -> str:
-        live = [member for member in node.run.live_since if member.announced_until == -inf]
+        unannounced = [member for member in node.run.live_since if member.announced_until == -inf]
+        # The end of an ephemeral member raises no finding, either before or after its verdict.
+        live = [member for member in unannounced if not member.is_ephemeral or member in node.paths.connected]
         if absent := set(live) - node.paths.connected:
             return f"{_names(absent)} is down or unreachable"
         for one, other in combinations((node.member, *live), 2):
