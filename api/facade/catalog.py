@@ -364,16 +364,18 @@ class CatalogView:
     def is_cut_off(self, datacenter: str | None = None) -> bool:
         """Return whether a load balancer must not act on this node's list of a datacenter, or by default of all.
 
-        That is so if the node may lack whole members. In a partial view without any of the users' services, whatever is
-        missing may be all that there is.
+        That is so if the node may lack whole members. It is also so if its view is partial and has none of the users'
+        services, because such a list is as good as empty.
         """
         if self.sync.may_lack_members(datacenter):
             return True
         is_partial = self.sync.is_partial if datacenter is None else self.sync.is_partial_in(datacenter)
-        if not is_partial:
-            return False
+        return is_partial and not self.has_user_services(datacenter)
+
+    def has_user_services(self, datacenter: str | None = None) -> bool:
+        """Return whether a datacenter, or by default any, has a service other than the agents' own."""
         names = (name for name in self._catalog.listings.by_name if name not in (OWN_SERVICE, AGENT_SERVICE))
-        return not any(datacenter is None or datacenter.lower() in self.datacenters_of(name) for name in names)
+        return any(datacenter is None or datacenter.lower() in self.datacenters_of(name) for name in names)
 
     def is_unconfirmed(self, member_id: str) -> bool:
         """Return whether a member may only seem failed because this node is cut off."""

@@ -73,11 +73,13 @@ class ServiceRoutes(Handlers):
     def list(self, request: Request) -> Steps[Response]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
-        require_members(request, self._facade.catalog)
+        self._require_names(request)
 
         def build() -> Steps[Built]:
             tags = yield from self._tags_in(query)
-            require_members(request, self._facade.catalog)  # it may have been cut off between two steps
+            self._require_names(request)  # it may have been cut off between two steps
+            if not tags:
+                require_contact(request, self._facade.catalog)
             if not (tags and _is_default_namespace(query)):
                 return [], ""
             named = yield from tags.in_order()
@@ -85,6 +87,16 @@ class ServiceRoutes(Handlers):
             return JsonList([JsonObject.of(NomadServices, Namespace=NAMESPACE, Services=JsonList(shapes))]), ""
 
         return self._respond(request, NAMES_WATCHES, build())
+
+    def _require_names(self, request: Request) -> None:
+        """Reject a list that could cost a load balancer its routes.
+
+        The list covers all datacenters, and an isolation has no end. So that a site with one host can serve itself
+        without its uplink, only its own datacenter counts once the usual doubt would be over.
+        """
+        catalog = self._facade.catalog
+        may_serve_itself = catalog.sync.is_long_isolated and catalog.has_user_services(catalog.datacenter)
+        require_members(request, catalog, catalog.datacenter if may_serve_itself else None)
 
     @operation(
         Scope.SERVICE_READ,

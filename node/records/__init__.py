@@ -10,5 +10,6 @@ vanish while it changes carriers.
     ranking     the order in which members volunteer
 
 The kinds are cluster tokens (`node.cluster.token_replicas`), external entries (`node.services.external_entries`) with
-their horizons, losses with their dismissals (`node.services.loss_records`), and `node.services.expectations`.
+their horizons, losses with their dismissals (`node.services.loss_records`), `node.services.endings` and
+`node.services.expectations`.
 """

@@ -19,6 +19,7 @@ Supporting modules:
     losses              the instances that went away although nobody deregistered them
     loss_records        losses and dismissals as records of the cluster
     loss_guesses        decides whether the failure of an ephemeral member is a loss for the whole cluster
+    endings             how ephemeral members ended, as records of the cluster
     loss_marks          publishes this node's losses, and dismisses those of others
     expectations        where services are expected, as records of the cluster; `expectation_registry` writes them
     raw_values          keeps the keys of `Node.publish` apart from the node's own

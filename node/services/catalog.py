@@ -85,6 +85,7 @@ class Catalog:
             self.multi_site,
             self.losses.dismissals,
             self.losses.records,
+            self.losses.endings,
             self.expectations,
         )
         """The catalog's kinds of records apart from external entries, in the order in which to restore them."""

@@ -191,10 +191,10 @@ class LossMarks:
     # --- dismissing and expiring ----------------------------------------------------------------
 
     async def run(self, guesses: LossGuesses) -> None:
-        """Settle and dismiss losses, and expire marks, until canceled. Without any, the task never wakes up."""
+        """Decide on guesses, dismiss losses and expire marks, until canceled. Without any, the task never wakes up."""
         settings = self._engine.context.settings
         while True:
-            period_s = settings.probe_interval_s if guesses.may_settle else CHECK_EVERY_S
+            period_s = settings.probe_interval_s if guesses.needs_polling else CHECK_EVERY_S
             with trio.move_on_after(until_due_s(period_s) if self._losses else float("inf")):
                 await self._losses.changed.wait()
             if superseded := self._superseded():
@@ -202,9 +202,9 @@ class LossMarks:
                 await trio.sleep(self._rng.uniform(0, min(DELAY_PER_NODE_S * node_count, CHECK_EVERY_S)))
             self._losses.changed = trio.Event()
             self._losses.update()
-            guesses.settle()
+            guesses.decide()
             if self._losses:
-                guesses.refute({listed.value.name for listed in self._own_services.values()})
+                guesses.refute(listed.value.name for listed in self._own_services.values())
             dismissals = self._losses.dismissals
             self._dismiss(self._superseded()[: dismissals.routine_capacity])
             for loss in self._superseded_externally()[: dismissals.routine_capacity]:

@@ -6,25 +6,26 @@ member. Whatever ends the loss is likewise recorded as a dismissal, so that a ho
 The loss of an ephemeral member's service rests on one node's verdict (`loss_guesses`). Suppose that A and B are cut off
 from the others, while C deregisters a job and is switched off. A and B never see the deregistration, so when their
 doubt is over, they record the job as lost. Every member that knows a later state of C therefore dismisses that loss: a
-higher incarnation, or later facts that lack the service. It remembers both after C has been removed from the list.
+higher incarnation, or later facts that lack the service. The record of C's ending has both, even after C has been
+removed from the list.
 """
 
-from collections import OrderedDict, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterator
-from typing import Final, NamedTuple
 
 import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.runtime.host import wall_time
+from shoal.node.services.endings import Endings
 from shoal.node.services.listings import Listings, NodeFacts
 from shoal.node.services.loss_records import Dismissals, LossRecords
 from shoal.node.services.topic_index import SERVICES
 from shoal.node.transport.driver import MembersChanged
 from shoal.node.view.datacenters import datacenter_of
-from shoal.protocol.bounded import put_bounded
 from shoal.protocol.catalog.check import maintenance_id
 from shoal.protocol.catalog.dns import METRICS_ID
+from shoal.protocol.catalog.ending import Ending, digest_names, ending_key
 from shoal.protocol.catalog.loss import Loss, Reaping, dismissal_key, reaping_key, required_tags_of
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
@@ -33,24 +34,6 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.values.evidence import LEFT_ON_ERROR_NOTE
 from shoal.protocol.ulid import MemberId
-
-LAST_STATES_MAX: Final = 4_096
-"""As many as the member list has tombstones. Beyond this, the oldest is forgotten."""
-
-
-class _LastState(NamedTuple):
-    """What an ephemeral member offered when it failed."""
-
-    incarnation: int
-    fact_version: int
-    services: frozenset[str]
-
-    def disproves(self, loss: Loss) -> bool:
-        """Return whether the member had given up a service after the state on which its loss is based."""
-        if loss.fact_version is None:
-            return False
-        is_later = (self.incarnation, self.fact_version) >= (loss.incarnation, loss.fact_version)
-        return is_later and loss.service not in self.services
 
 
 class Losses:
@@ -62,6 +45,7 @@ class Losses:
         lifetime_s = membership.settings.reap_after_s
         self.dismissals = Dismissals(lifetime_s, self._handle_dismissal)
         self.records = LossRecords(lifetime_s, self.dismissals, self._report_change)
+        self.endings = Endings(lifetime_s, lambda: self.changed.set())  # noqa: PLW0108  # the event is replaced
         self.unix_time: Callable[[float], float] = lambda _: wall_time()
         """Converts a time on the engine's clock."""
         self._membership = membership
@@ -70,11 +54,10 @@ class Losses:
         """The fact store bounds its size."""
         self._left_on_error: dict[MemberId, int] = {}
         """The incarnation for which each one's instances have been recorded, or -1."""
-        self._last_states: OrderedDict[MemberId, _LastState] = OrderedDict()
 
     def __bool__(self) -> bool:
-        """Return whether there is any loss or dismissal."""
-        return bool(self.records or self.dismissals or self._left_on_error)
+        """Return whether there is any loss, dismissal or ending."""
+        return bool(self.records or self.dismissals or self.endings or self._left_on_error)
 
     # --- inputs ---------------------------------------------------------------------------------
 
@@ -108,14 +91,6 @@ class Losses:
         if self.records:
             self._dismiss_ended()
 
-    def record_last_state(self, member: Member) -> None:
-        """Remember what a failed member offered in the end, if this node knows that for certain."""
-        facts = self._membership.facts
-        if coverage(facts, member.record) is Coverage.CURRENT and not facts.is_full:
-            services = frozenset(loss.service for loss in self.abandoned_by(member))
-            state = _LastState(member.incarnation, facts.digest(member.id).verified_version, services)
-            put_bounded(self._last_states, member.id, state, LAST_STATES_MAX, refresh=True)
-
     def dismiss(self, key: bytes, lost_at_ms: int) -> None:
         """Add a dismissal. Its carriers publish it, unless the caller does."""
         self.dismissals.merge(key, max(unix_ms(), lost_at_ms))
@@ -124,10 +99,9 @@ class Losses:
         """Record the losses whose facts have arrived late, and forget what has ended or expired."""
         for member in filter(None, map(self._membership.get, self._left_on_error)):
             self._record_abandoned(member)
-        for owner in filter(self.is_failed_ephemeral, {loss.owner for loss in self.records.current()}):
-            if (failed := self._membership.get(owner)) is not None:  # a sync may have brought its last facts
-                self.record_last_state(failed)
         self._dismiss_ended()
+        self._dismiss_disproved()
+        self.endings.expire()
         self.records.expire()
         self.dismissals.expire()
 
@@ -141,17 +115,28 @@ class Losses:
 
     def _dismiss_ended(self) -> None:
         for loss in self.records.current():
-            if not self._knows_later_state(loss):
-                continue
-            if loss.is_guess:  # no other node has it
-                self.records.discard(loss.key)
-            elif self.dismissals.routine_capacity:
-                self.dismiss(loss.dismissal_key, loss.at_ms)
+            if self._knows_later_state(loss):
+                self._end(loss)
+
+    def _dismiss_disproved(self) -> None:
+        """End the losses of the failed members whose later facts a sync has brought."""
+        losses = [loss for loss in self.records.current() if self.is_failed_ephemeral(loss.owner)]
+        owners = filter(None, map(self._membership.get, {loss.owner for loss in losses}))
+        endings = {owner.id: self.read_ending(owner) for owner in owners}
+        for loss in losses:
+            if (ending := endings[loss.owner]) is not None and ending.disproves(loss):
+                self._end(loss)
+
+    def _end(self, loss: Loss) -> None:
+        if loss.is_guess:  # no other node has it
+            self.records.discard(loss.key)
+        elif self.dismissals.routine_capacity:
+            self.dismiss(loss.dismissal_key, loss.at_ms)
 
     def _knows_later_state(self, loss: Loss) -> bool:
         """Return whether this node knows a state of a loss's owner that ends the loss."""
-        last_state = self._last_states.get(loss.owner)
-        if last_state is not None and last_state.disproves(loss):
+        ending = self.endings.get(ending_key(loss.owner))
+        if ending is not None and ending.disproves(loss):
             return True
         member = self._membership.get(loss.owner)
         return self._had_outlived(loss) if member is None else _has_ended(loss, member)
@@ -194,6 +179,14 @@ class Losses:
             is_nearby = id in listings.names and listings.nodes[id].datacenter == loss.datacenter
             if is_nearby and self.stands_in(id, loss.service, loss.required_tags):
                 yield id
+
+    def read_ending(self, member: Member) -> Ending | None:
+        """Return the last state of a failed member, or None if this node may lack some of its facts."""
+        facts = self._membership.facts
+        if facts.is_full or coverage(facts, member.record) is not Coverage.CURRENT:
+            return None
+        services = digest_names({loss.service for loss in self.abandoned_by(member)})
+        return Ending(member.incarnation, facts.digest(member.id).changed_version, services, unix_ms())
 
     def is_failed_ephemeral(self, id: MemberId) -> bool:
         """Return whether a node is an ephemeral member that has failed. Only its losses count, not its instances."""

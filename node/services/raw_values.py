@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from shoal.node.services.publisher import Publish
 from shoal.node.view.missing_fact import MISSING_KEY
 from shoal.protocol.catalog.check import CHECK_PREFIX
+from shoal.protocol.catalog.ending import ENDING_PREFIX
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX, MULTI_SITE_KEY
 from shoal.protocol.catalog.horizon import is_horizon_key
 from shoal.protocol.catalog.loss import DIGEST_SIZE, LOSS_PREFIXES, LOSS_RECORD_PREFIX
@@ -21,6 +22,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.cluster_token import ID_SIZE, RECORD_PREFIX
 from shoal.protocol.swim.members.fact_digest import COORDINATE_KEY, COUNT_KEY, IN_DOUBT_KEY, REJECTED_KEY
 from shoal.protocol.swim.members.tags import TAGS_KEY
+from shoal.protocol.ulid import ULID_SIZE
 
 RESERVED_KEYS = {
     COORDINATE_KEY: "its network coordinate",
@@ -91,6 +93,7 @@ def _reserved_for(key: bytes) -> str:
     if key == MULTI_SITE_KEY or is_horizon_key(key):
         return "its external nodes"
     is_loss_record = key.startswith(LOSS_RECORD_PREFIX) and len(key) == len(LOSS_RECORD_PREFIX) + DIGEST_SIZE
-    if is_loss_record or key.startswith(LOSS_PREFIXES):
+    is_ending = key.startswith(ENDING_PREFIX) and len(key) == len(ENDING_PREFIX) + ULID_SIZE
+    if is_loss_record or is_ending or key.startswith(LOSS_PREFIXES):
         return "a lost service"
     return RESERVED_KEYS.get(key, "")

@@ -255,7 +255,7 @@ class Driver:
         now = self.clock()
         offset_s = self._uptime_s() - now
         if self.engine.context.unheard.is_suspension(offset_s - self._uptime_offset_s):
-            self.engine.handle_resumed(now)
+            self.engine.handle_absence(now)
         self._uptime_offset_s = offset_s
 
     def serve_timers(self) -> None:

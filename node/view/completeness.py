@@ -64,7 +64,7 @@ class Completeness:
         self._reported_trust = self._trust
         self._changed = trio.Event()
         self._out_of_touch_until = -inf
-        """When this node was last, or will last be, out of touch with its cluster. Infinite if no end is in sight."""
+        """The end of the latest period without contact to the cluster. It is infinite while the end is not known."""
 
     @property
     def is_readable(self) -> bool:
@@ -114,6 +114,11 @@ class Completeness:
         return any(datacenter_of(member).lower() == datacenter.lower() for member in members)
 
     @property
+    def is_long_isolated(self) -> bool:
+        """Whether this node has been isolated for longer than a site with several hosts would doubt its uplink."""
+        return self.is_isolated and self._peers.is_doubt_overdue(self._driver.now)
+
+    @property
     def _has_found_cluster(self) -> bool:
         return self._peers.first_sync is not FirstSync.JOINING and not self._peers.is_provisional
 
@@ -129,7 +134,7 @@ class Completeness:
         """Return the remembered members whose silence a restarted node still doubts, if it has no live peer.
 
         A single silent peer is no large loss, so the view is complete. But this node has not seen that peer fail, and
-        has lost its services in the restart. The doubt counts from that start, which is the time of such a failure.
+        has lost its services in the restart. The doubt counts from the start, because the list dates such a failure then.
         """
         if self._membership.live_count > 1:
             return []

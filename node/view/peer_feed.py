@@ -152,7 +152,10 @@ class PeerFeed:
         if is_refused or member.record.stop_grace_s:
             self._peers.apply(now, Input.ENDED, [member.id])
         else:
+            was_cut_off = self._peers.is_cut_off
             self._peers.handle_timeout(now, member.id, hears_nobody=self._hears_nobody(member))
+            if self._peers.is_cut_off and not was_cut_off:
+                self._driver.engine.handle_absence(now)
 
     def _hears_nobody(self, failed: Member) -> bool:
         """Return whether every probe has gone unanswered since a member was accused."""
@@ -245,12 +248,12 @@ class PeerFeed:
         self._sync_with_older_release()
 
     def _drop_unheard(self, peer: Member) -> None:
-        """Drop the members from before a suspension that a peer would list, had the cluster not removed them.
+        """Drop the members from before an absence that a peer would list, had the cluster not removed them.
 
-        A peer that this node met only afterward may have its whole list from this node, which omits those members.
+        A peer that this node met only afterward may have joined after a member's failure, and never have heard of it.
         """
         unheard = self._context.unheard
-        is_older = peer.first_seen < unheard.resumed_at
+        is_older = unheard.was_known(peer.id)
         for id in unheard.pop_unknown_to(peer.id):
             if is_older and self.witnesses.can_judge(peer, id):
                 self._driver.perform(self._driver.engine.drop_unheard(self._driver.now, id))

@@ -183,14 +183,14 @@ class Engine(Components):
             if self.stall_detector.is_starved:
                 self.local.expect_accusation(now)
             if self.context.unheard.is_suspension(now - due):
-                self.handle_resumed(now)
+                self.handle_absence(now)
 
-    def handle_resumed(self, now: float) -> None:
-        """Stop vouching for the other members, because this node was suspended for a long time.
+    def handle_absence(self, now: float) -> None:
+        """Stop vouching for the other members, because this node was suspended for a long time, or is cut off.
 
-        The engine notices a stall by itself. The driver calls this if the engine's clock stood still too.
+        The engine notices a stall by itself. The driver calls this in the other cases.
         """
-        self.context.unheard.handle_resumed(now)
+        self.context.unheard.handle_absence(now)
         for member in self.membership:
             if member.id in self.context.unheard:
                 self.gossip.queue.forget(member.record)
@@ -417,7 +417,7 @@ class Engine(Components):
         return self.context.drain()
 
     def drop_unheard(self, now: float, id: MemberId) -> list[Effect]:
-        """Remove a failed member that the cluster removed while this node was suspended."""
+        """Remove a failed member that the cluster removed while this node was away."""
         self.check_stall(now)
         self.reaper.drop_if_unheard(now, id)
         return self.context.drain()

@@ -175,6 +175,15 @@ class PeerTable:
         return self._loss.doubted_since is not None
 
     @property
+    def is_cut_off(self) -> bool:
+        """Whether no member responds. The view is ISOLATED only once the slow verdicts on all of them are in."""
+        return self._loss.cut_off_at is not None
+
+    def is_doubt_overdue(self, now: float) -> bool:
+        """Return whether a large loss has outlasted its doubt, which happens only while this node is cut off."""
+        return now >= self._believe_at
+
+    @property
     def doubts_own_loss(self) -> bool:
         """Whether a large loss that this node has found for itself is in doubt."""
         return self.doubts_loss and not self._loss.is_inherited

@@ -84,7 +84,7 @@ class Timer(IntEnum):
     HEAL = auto()
     """Ping the members that failed together with one that has returned."""
     UNHEARD = auto()
-    """Ask a peer about the members that this node has not heard of since a suspension."""
+    """Ask a peer about the members that this node has not heard of since its absence."""
 
 
 TimerKey = tuple[Timer, MemberId | int | None]

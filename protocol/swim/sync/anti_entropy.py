@@ -161,8 +161,9 @@ class AntiEntropy:
     def handle_unheard_timer(self, now: float) -> None:
         """Keep syncing while members are unheard. A matching view hash does not show that a peer vouches for them."""
         context = self._context
-        context.unheard.advance(now)
-        if context.unheard and context.answered_by is not None and context.answered_at >= context.unheard.resumed_at:
+        has_company = context.answered_at >= context.unheard.absent_until
+        context.unheard.advance(now, is_cut_off=context.peers.is_cut_off)
+        if context.unheard and has_company and context.answered_by is not None:
             self._syncs.request(now, context.answered_by, SyncReason.RECONNECTED)
 
     # --- the periodic sync ----------------------------------------------------------------------

@@ -111,6 +111,10 @@ class PushPullSync:
         self._now = 0.0
         self._offers_keys = False
         """Whether the keyrings differ, and this side has not sent its own yet."""
+        self._is_peer_alone = False
+        """Whether the peer lists no third member. It is only determined while this node has unheard members."""
+        self._received: set[MemberId] = set()
+        """The members whose records the responder has sent meanwhile."""
         self._buckets = b""
         self._until = START
         """The end of the previous page."""
@@ -168,6 +172,7 @@ class PushPullSync:
                 self._queue(self._continue())
             case SyncSummaries():
                 listed = self._check_page(message)  # send what the peer lacks in it, and then this side's requests
+                self._check_listed_members(message)
                 self._queue(self._send_claims(self._lacking(message, listed), lambda: self._want(listed)))
             case SyncClaims():
                 self._handle_claims(now, message)
@@ -224,6 +229,16 @@ class PushPullSync:
             last = position
         self._until = message.until
         return {(summary.topic, summary.id): summary for summary in message.summaries}
+
+    def _check_listed_members(self, page: SyncSummaries) -> None:
+        """Find out from the initiator's listing whether it is alone. It has the members in the buckets it omits."""
+        if self._context.unheard and page.after == START and page.until == MEMBERS_END:
+            listed = {summary.id for summary in page.summaries if summary.topic is Topic.MEMBER}
+            lists_others = not listed <= {self._peer, self._context.own_id}
+            self._is_peer_alone = not lists_others and all(id[-1] in page.buckets for id in self._third_members())
+
+    def _third_members(self) -> set[MemberId]:
+        return {member.id for member in self._context.membership} - {self._peer, self._context.own_id}
 
     def _lacking(self, page: SyncSummaries, listed: dict[SyncKey, Summary]) -> Iterator[SyncKey]:
         for ours in iterate_summaries(self._context, page.buckets, page.after, page.until):
@@ -311,11 +326,21 @@ class PushPullSync:
             return
         self._beaten |= dict.fromkeys(self._find_beaten(message))
         self._wanted |= dict.fromkeys(message.wanted)
-        self._context.unheard.handle_wanted(self._peer, (id for topic, id in message.wanted if topic is Topic.MEMBER))
         if len(self._wanted) > SUMMARIES_MAX:
             raise MalformedMessage(f"peer requested more entries than were listed (over {SUMMARIES_MAX})")
+        self._check_wanted_members(message)
         if message.last:
             self._queue(self._continue())
+
+    def _check_wanted_members(self, message: SyncClaims) -> None:
+        """Find out from the responder's requests whether it is alone, or else which unheard members it lacks."""
+        if not self._context.unheard or self._until > MEMBERS_END:
+            return
+        self._received.update(claim.statement.id for claim in message.claims if type(claim.statement) is Record)
+        if message.last:
+            lacking = {id for topic, id in self._wanted if topic is Topic.MEMBER} - self._received
+            self._is_peer_alone = lacking >= self._third_members()
+            self._context.unheard.handle_lacking(self._peer, lacking, is_alone=self._is_peer_alone)
 
     def _find_beaten(self, message: SyncClaims) -> Iterator[SyncKey]:
         revocations = self._context.membership.revocations
@@ -342,7 +367,7 @@ class PushPullSync:
                 yield SyncClaims(tuple(part), (), (), last=False)
                 part, size = [], 0
             topic, id = key
-            if topic is Topic.MEMBER and id in self._context.unheard:
+            if topic is Topic.MEMBER and self._context.unheard.is_withheld(id, is_peer_alone=self._is_peer_alone):
                 continue
             group = claims_about(self._context, self._now, key, to_newcomer=self._to_newcomer)
             if topic is Topic.MEMBER:

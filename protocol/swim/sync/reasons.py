@@ -14,7 +14,7 @@ class SyncReason(Enum):
     VIEWS_DIFFER = "views_differ"
     """The peer's view hash differs, and neither gossip nor the relay tree is about to change that."""
     RECONNECTED = "reconnected"
-    """A failed or remembered peer has responded, or any peer after this node was suspended."""
+    """A failed or remembered peer has responded, or any peer after this node was away."""
     ACCUSATION = "accusation"
     """Only TCP reaches a suspect, so no ping can deliver the accusation."""
     REFUTATION = "refutation"

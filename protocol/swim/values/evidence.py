@@ -26,8 +26,8 @@ NOTES: dict[Cause | None, str] = {
 }
 LEFT_ON_ERROR_NOTE = "its program ended with an error"
 """This has no `Cause`, because older releases could not read a stored member that has an unknown one."""
-REMOVED_NOTE = "the cluster removed it while this node was not running"
-"""Likewise."""
+REMOVED_NOTE = "the cluster removed it while this node was away"
+"""For a member that this node drops after a restart or an absence. It has no `Cause` for the same reason."""
 
 
 def leave_note(record: Record) -> str:

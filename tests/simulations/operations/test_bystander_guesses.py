@@ -141,6 +141,53 @@ async def test_job_that_ends_while_a_cable_is_out_is_not_lost(cluster, out_s, en
     assert not any("report" in finding for finding in await findings(cluster))
 
 
+@pytest.mark.parametrize("meanwhile", long_cases("it restarts", "its peers restart", "its peers are replaced"))
+@simulated(nodes=3)
+async def test_end_of_a_job_is_known_after_restarts_and_replacements(cluster, meanwhile):
+    *peers, bystander = cluster.machines
+    first, last = [await add_ephemeral(cluster, "report") for _ in range(2)]
+    async with no_trace_of(cluster, "report", apart_from=[bystander]):
+        cluster.links.split("n3")
+        await first.lose()
+        await trio.sleep(VERDICT_S)
+        await last.node.deregister("report")
+        await trio.sleep(1)
+        await last.lose()
+        await trio.sleep(FORGOTTEN_S)
+        if meanwhile == "its peers are replaced":
+            for peer in peers:
+                await cluster.add([peer])
+                await trio.sleep(5)
+                await peer.leave()
+        else:
+            await restart_in_turn(cluster, [bystander] if meanwhile == "it restarts" else peers)
+        cluster.links.heal()
+        await cluster.add()
+        await trio.sleep(2 * DOUBT_S)
+    assert not any("report" in finding for finding in await findings(cluster))
+
+
+@pytest.mark.parametrize("do_peers_restart", [True, *long_cases(False)])
+@simulated(nodes=3)
+async def test_reconnected_host_brings_back_no_retired_one(cluster, do_peers_restart):
+    *peers, bystander = cluster.machines
+    retired = await cluster.add()
+    await cluster.converge()
+    cluster.links.split("n3")
+    await trio.sleep(VERDICT_S)
+    await retired.leave()
+    await retired.lose()
+    await peers[0].force_leave(retired.name, prune=True)
+    await trio.sleep(5)
+    await restart_in_turn(cluster, peers if do_peers_restart else [])
+    await cluster.add([peers[0], bystander])
+    await trio.sleep(10)
+    async with no_trace_of(cluster, "", member=retired.name, apart_from=[bystander]):
+        cluster.links.heal()
+        await trio.sleep(2 * DOUBT_S)
+    assert await findings(cluster) == []
+
+
 @pytest.mark.parametrize("out_s", [90, *long_cases(500)])
 @simulated(nodes=5)
 async def test_later_state_of_its_owner_ends_a_loss_from_a_minority(cluster, out_s):
@@ -157,13 +204,14 @@ async def test_later_state_of_its_owner_ends_a_loss_from_a_minority(cluster, out
     assert await findings(cluster) == []
 
 
+@pytest.mark.parametrize("cut_s", [0.5, *long_cases(15)])
 @simulated(nodes=4)
-async def test_earlier_state_of_its_owner_ends_no_loss(cluster):
+async def test_earlier_state_of_its_owner_ends_no_loss(cluster, cut_s):
     host = await add_ephemeral(cluster)
     cluster.links.split("n4", host.name)
-    await trio.sleep(15)
+    await trio.sleep(cut_s)
     await host.node.register("app", 8080)
-    await trio.sleep(2)
+    await trio.sleep(1)
     await host.lose()
     await trio.sleep(VERDICT_S)
     cluster.links.heal()
@@ -205,13 +253,31 @@ async def test_host_notices_a_suspension_that_its_timers_missed(cluster):
     sleeper = cluster["n3"]
     sleeper.skip_time(600)
     unheard = sleeper.node.engine.context.unheard
-    await cluster.until(lambda: unheard.resumed_at > 0, timeout_s=2)
+    await cluster.until(lambda: unheard.absent_until > 0, timeout_s=2)
     await cluster.until(lambda: not unheard, timeout_s=5)
 
 
+@pytest.mark.parametrize("can_reach_peers", [True, False])
 @simulated(nodes=3)
-async def test_failure_during_a_suspension_of_every_host_pages(cluster):
-    survivors = cluster.machines[:]
+async def test_host_that_joins_a_resumed_seed_denies_no_service(cluster, can_reach_peers):
+    seed = cluster["n3"]
+    await seed.pause()
+    await trio.sleep(VERDICT_S)
+    for peer in [] if can_reach_peers else ["n1", "n2"]:
+        cluster.links.cut("n3", peer)
+    newcomer = await cluster.add([seed])
+    await trio.sleep(1)
+    seed.resume()
+    for _ in range(50):
+        assert (await newcomer.dig("svc-n1.service.consul"))[0] != "NXDOMAIN"
+        await trio.sleep(SAMPLE_S)
+    assert (await newcomer.dig("svc-n1.service.consul"))[0] == "NOERROR"
+
+
+@pytest.mark.parametrize("paused_count", [1, 2])
+@simulated(nodes=2)
+async def test_failure_during_a_suspension_pages(cluster, paused_count):
+    survivors = cluster.machines[:paused_count]
     host = await add_ephemeral(cluster, "app")
     for machine in survivors:
         await machine.pause()
@@ -219,9 +285,8 @@ async def test_failure_during_a_suspension_of_every_host_pages(cluster):
     await trio.sleep(VERDICT_S)
     for machine in survivors:
         machine.resume()
-    await trio.sleep(VERDICT_S)
+    await trio.sleep(VERDICT_S + DOUBT_S)
     assert await findings(cluster) == [("service-lost", "app")]
-    await trio.sleep(VERDICT_S)
     await add_ephemeral(cluster)
     assert await findings(cluster) == [("service-lost", "app")]
 

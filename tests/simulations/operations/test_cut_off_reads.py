@@ -226,6 +226,21 @@ async def test_site_without_its_uplink_lists_its_own_services(cluster, restarts)
 
 
 @pytest.mark.parametrize("has_services", [False, True])
+@simulated(nodes=2)
+async def test_lone_host_of_a_site_lists_its_own_services_for_nomad_after_the_doubt(cluster, has_services):
+    proxy = cluster.create(datacenter="dc2")
+    proxy.services = ["app"] if has_services else []
+    await proxy.start(cluster.running)
+    await cluster.converge()
+    await trio.sleep(5)
+    cluster.links.split(proxy.name)
+    await cluster.until(lambda: proxy.node.is_partial)
+    assert (await proxy.http("/v1/services")).status == 500
+    await trio.sleep(50)
+    assert (await proxy.http("/v1/services")).status == (200 if has_services else 500)
+
+
+@pytest.mark.parametrize("has_services", [False, True])
 @simulated(nodes=3)
 async def test_late_change_fails_a_list_only_if_it_is_empty(cluster, has_services):
     n1, _, proxy = cluster.machines
