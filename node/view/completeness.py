@@ -134,7 +134,7 @@ class Completeness:
         """Return the remembered members whose silence a restarted node still doubts, if it has no live peer.
 
         A single silent peer is no large loss, so the view is complete. But this node has not seen that peer fail, and
-        has lost its services in the restart. The doubt counts from the start, because the list dates such a failure then.
+        has lost its services in the restart. The doubt counts from that restart.
         """
         if self._membership.live_count > 1:
             return []
