@@ -141,6 +141,7 @@ class Runner:
         self._shown: dict[str, str] = {}
         self._shown_at = 0.0
         self._scraped_at = -inf
+        self._clocks_set_back: set[str] = set()
         self.oracle = Oracle(self._ledger, is_skewed=history.has_wrong_clocks)
         self._turnover = Turnover(self._ledger, self.oracle, self._simulated_machine, self._advance)
         self.timeline: list[Moment] = []
@@ -291,7 +292,9 @@ class Runner:
         """Look for suspicions since the cluster has recovered. They are refuted too soon for a sample to see them."""
         truth = self._truth
         quiet_s = int(truth.now - truth.stepped_at - truth.seconds(bounds.RECOVERY))
-        for member in truth.running if quiet_s > 0 else ():
+        # Once a clock has been set back, the old entries of its journal pass for recent ones.
+        members = [member for member in truth.running if member.name not in self._clocks_set_back]
+        for member in members if quiet_s > 0 else ():
             reply = await self._machines[member.name].http(f"/v1/cluster/journal?kind=member&since={quiet_s}s")
             self.oracle.check_journal(member, reply.json()["entries"])
 
@@ -496,6 +499,8 @@ class Runner:
 
     async def _shift_clock(self, member: Member, hours: int) -> None:
         self._simulated_machine(member.name).shift_clock(hours * HOUR_S)
+        if hours < 0:
+            self._clocks_set_back.add(member.name)
 
     async def _add_sidecar(self, member: Member) -> None:
         self._machines[member.name].add_sidecar()
