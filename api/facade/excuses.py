@@ -20,7 +20,7 @@ class Excuse(StrEnum):
 
 def excuse_of(node: Node, member: Member) -> Excuse | None:
     """Return the excuse of a member that has failed, if it has one."""
-    is_in_maintenance = NODE_MAINTENANCE_ID in node.catalog.of(member.id).checks
+    is_in_maintenance = member.record.is_in_maintenance or NODE_MAINTENANCE_ID in node.catalog.of(member.id).checks
     if is_in_maintenance and node.driver.now - member.gone_at < MAINTENANCE_DOWNTIME_S:
         return Excuse.MAINTENANCE
     return Excuse.EPHEMERAL if member.record.is_ephemeral else None

@@ -269,6 +269,7 @@ def _engine(node: Node) -> tuple[Metric, ...]:
             counters.refutations,
         ),
         counter("shoal_failures_total", "Times that this node marked a member as failed.", counters.failures),
+        counter("shoal_members_pruned_total", "Members that `force-leave --prune` has removed.", counters.prunes),
         counter("shoal_syncs_total", "State syncs started by this node.", counters.syncs),
         counter_by(
             "shoal_syncs_by_reason_total",

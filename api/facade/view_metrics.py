@@ -26,14 +26,14 @@ def measure_view(node: Node) -> Steps[tuple[Metric | LargeGauge, ...]]:
     excused_count = 0
     permanent_count = 0
     offering = {}
-    for member in list(membership):
-        if member.serf_status is Status.ALIVE:
+    for member, status in node.member_list.statuses():
+        if status in (Status.ALIVE, Status.SUSPECT):
             oldest = min(oldest, member.id)
             is_peer = member.id != membership.own_id
             permanent_count += is_peer and not member.record.is_ephemeral
             if is_peer and METRICS_ID in node.catalog.of(member.id).services:
                 offering[member.id] = membership.shown_name(member)
-        elif member.status is Status.FAILED and excuse_of(node, member):
+        elif status is Status.FAILED and excuse_of(node, member):
             excused_count += 1
         yield
     return (

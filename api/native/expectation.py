@@ -48,7 +48,7 @@ class ExpectationRoutes(Handlers):
 
     @operation(Scope.ADMIN, PRETTY, answer=ClearedExpectationAnswer)
     async def clear(self, request: Request, name: str) -> Response:
-        """Remove the expectation for a name or prefix. Matching services that are lost are retired."""
+        """Remove the expectation for a name or prefix. The lost services that it covers are retired."""
         if not await self._facade.expectations.clear(name):
             raise Problem(404, "NOT_FOUND", f"this node knows no expectation for {quote_input(name)}")
         return json_response(request, {"cleared": name.lower()})

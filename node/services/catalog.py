@@ -78,8 +78,8 @@ class Catalog:
         self.external = ExternalEntries(Horizons(), self._list_external, self._supervisor)
         self.multi_site = MultiSite()
         self.nodes = NodeList(membership, self.listings, self.external, self._supervisor)
-        self.losses = Losses(membership, self.listings)
-        self.expectations = Expectations(partial(self.topics.touch, (SERVICES,)))
+        self.expectations = Expectations(self._handle_expectation)
+        self.losses = Losses(membership, self.listings, self.expectations.ignores)
         self.records: tuple[PlainStore[Any], ...] = (
             self.external.horizons,
             self.multi_site,
@@ -196,6 +196,10 @@ class Catalog:
         """Return the member that has a name and has not left, ignoring case."""
         member = self._membership.find_in_any_case(name)
         return None if member is None or member.serf_status is Status.LEFT else member
+
+    def _handle_expectation(self) -> None:
+        self.topics.touch((SERVICES,))
+        self.external.changed.set()  # expectations follow a renamed datacenter too, which needs its members stored
 
     # --- facts ----------------------------------------------------------------------------------
 

@@ -83,12 +83,19 @@ class Expectations(PlainStore[Expectation]):
         """Return what applies to a service, given in lowercase. Its exact name comes before any prefix."""
         return next((one for one in self._matches(service) if one.where is not Where.CLEARED), None)
 
+    def ignores(self, service: str) -> bool:
+        """Return whether a service is never expected, so that its losses are not even recorded."""
+        expectation = self.of(service)
+        return expectation is not None and expectation.where is Where.NEVER
+
     def excuses(self, loss: Loss) -> bool:
-        """Return whether a loss does not count: it is out of scope, or from before an expectation was cleared."""
+        """Return whether a loss does not count, because its service is expected never, or in any datacenter."""
         expectation = self.of(loss.service)
         if expectation is not None:
-            return loss.datacenter not in expectation.datacenters
-        return any(loss.at_ms <= tombstone.written_at_ms for tombstone in self._matches(loss.service))
+            return expectation.where is not Where.DATACENTERS
+        # Release 0.7.0 dismisses nothing when it clears an expectation, so only the date shows what it has retired.
+        dated = (tombstone for tombstone in self._matches(loss.service) if not tombstone.has_dismissed)
+        return any(loss.at_ms <= tombstone.written_at_ms for tombstone in dated)
 
     def _matches(self, service: str) -> Iterator[Expectation]:
         prefixes = (service[:length] + WILDCARD for length in self._prefix_lengths)

@@ -24,6 +24,7 @@ import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.catalog import Catalog
+from shoal.node.services.expectation_registry import ExpectationRegistry
 from shoal.node.services.external_moves import origin_of, plan_copies, plan_tombstones
 from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.services.external_rename import RECONCILE_INTERVAL_S, ExternalRename
@@ -56,6 +57,7 @@ class ExternalPlacement:
         membership: Membership,
         sync: Completeness,
         datacenter: str,
+        expectations: ExpectationRegistry,
     ) -> None:
         """Load what earlier runs knew about the datacenters.
 
@@ -71,7 +73,7 @@ class ExternalPlacement:
         self._membership = membership
         self._sync = sync
         self._is_multi_site = store.load_is_multi_site()
-        self._rename = ExternalRename(store, registry, catalog, membership, sync, datacenter, self.lock)
+        self._rename = ExternalRename(store, registry, catalog, membership, sync, datacenter, self.lock, expectations)
 
     # --- requests -------------------------------------------------------------------------------
 
@@ -144,7 +146,7 @@ class ExternalPlacement:
             while True:
                 changed = self._entries.changed = trio.Event()
                 self._record_datacenters()
-                if self._entries:
+                if self._entries or self._catalog.expectations:
                     self._rename.remember_peers()
                 if self._is_multi_site and not self._catalog.multi_site and self._has_scoped_nodes():
                     self._catalog.multi_site.set()

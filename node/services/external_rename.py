@@ -1,4 +1,4 @@
-"""Moves the external nodes of a renamed datacenter to its new name.
+"""Moves the external nodes and the expectations of a renamed datacenter to its new name.
 
 A member that restarts in another datacenter cannot tell at once whether the site is being renamed or only this host
 has moved. It looks at the members that remain in the former datacenter:
@@ -19,6 +19,7 @@ import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.catalog import Catalog
+from shoal.node.services.expectation_registry import ExpectationRegistry
 from shoal.node.services.external_registry import ExternalRegistry
 from shoal.node.storage.external import ExternalStore
 from shoal.node.view.completeness import Completeness
@@ -48,6 +49,7 @@ class ExternalRename:
         sync: Completeness,
         datacenter: str,
         lock: trio.Lock,
+        expectations: ExpectationRegistry,
     ) -> None:
         """Load the datacenter of the previous run.
 
@@ -61,6 +63,7 @@ class ExternalRename:
         self._sync = sync
         self._datacenter = datacenter
         self._lock = lock
+        self._expectations = expectations
         self._peers = store.load_peers()
         stored = store.load_datacenter()
         self._is_guess = stored is None
@@ -117,8 +120,8 @@ class ExternalRename:
 
     async def _follow(self) -> None:
         _log.warning(
-            "the datacenter has changed from %s to %s. If this is a rename, its external nodes follow once no member "
-            "has the old name: restart the others, and force failed members to leave",
+            "the datacenter has changed from %s to %s. If this is a rename, its external nodes and expectations follow "
+            "once no member has the old name: restart the others, and force failed members to leave",
             self._former,
             self._datacenter,
         )
@@ -148,9 +151,14 @@ class ExternalRename:
     def _warn_of_staying(self, reason: str) -> None:
         if names := self._names():
             _log.warning("%d external nodes, such as %a, stay in %s: %s", len(names), names[0], self._former, reason)
+        if services := [one.service for one in self._expectations.current() if self._former in one.datacenters]:
+            text = "%d services, such as %a, are still expected in %s, which `shoal expect` can change: %s"
+            _log.warning(text, len(services), services[0], self._former, reason)
 
     async def _adopt(self) -> bool:
-        """Move the nodes of the former datacenter to the current one; return False if a write failed."""
+        """Move what the former datacenter has to the current one; return False if a write failed."""
+        if not await self._expectations.follow_rename(self._former, self._datacenter.lower()):
+            return False
         entries = self._catalog.external
         names = self._names()
         if names:

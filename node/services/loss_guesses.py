@@ -104,6 +104,8 @@ class LossGuesses:
         self.handle_view_changed()
 
     def _remembered_losses(self, member: Member) -> list[Loss]:
+        if member.record.is_in_maintenance:
+            return []
         names = (service.lower() for service in self._earlier_services(member.name) if service != AGENT_SERVICE)
         return [loss_on(member, name, name, unix_ms(), frozenset(), is_reaped=False) for name in names]
 

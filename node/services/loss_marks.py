@@ -7,7 +7,7 @@ Every node stores the resulting records (`loss_records`). The marks are stored h
 """
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from itertools import chain
 from random import Random
@@ -19,6 +19,7 @@ from shoal.node.clock import unix_ms
 from shoal.node.process.periodic import until_due_s
 from shoal.node.records.outbox import Outbox
 from shoal.node.runtime.host import wall_time
+from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.catalog import Catalog
 from shoal.node.services.loss_guesses import LossGuesses
 from shoal.node.services.publisher import Publish, try_publish
@@ -106,7 +107,9 @@ class LossMarks:
             return
         if not is_reaped:
             self._dismiss(loss for loss in self._local(service) if loss.required_tags <= tags)
-        elif maintenance_id(instance.id) not in self._catalog.of(own_id).checks:
+            return
+        is_in_maintenance = maintenance_id(instance.id) in self._catalog.of(own_id).checks
+        if not is_in_maintenance and not self._catalog.expectations.ignores(service):
             tags |= self._reaped_tags(service)
             reaping = Reaping(service, instance.id, unix_ms(), tags, is_configured=edit.token_id == CONFIGURED)
             self._end_reaping(service)
@@ -188,6 +191,14 @@ class LossMarks:
         self._dismiss(loss for loss in losses if loss.owner == id)
         self._save()
 
+    async def retire_matching(self, matches: Callable[[Loss], bool]) -> None:
+        """Dismiss some of the present losses, in whichever datacenter."""
+        losses = {loss.dismissal_key: loss for loss in self._losses.undismissed() if matches(loss)}
+        for loss in losses.values():
+            self._dismiss([loss])
+            await yield_if_busy()  # there can be thousands, and each is signed
+        self._save()
+
     # --- dismissing and expiring ----------------------------------------------------------------
 
     async def run(self, guesses: LossGuesses) -> None:
@@ -242,18 +253,19 @@ class LossMarks:
                 self._remove(reaping_key(loss.service))
 
     def _expire(self) -> None:
-        """Remove the marks that are too old, and the reapings that another member has dismissed."""
+        """Remove the marks that are too old, and the reapings that are dismissed or ignored."""
         forgotten_before = self._forgotten_before
         for key, (value, at) in list(self._marks.items()):
-            if at < forgotten_before or (key.startswith(REAPING_PREFIX) and self._is_dismissed(value)):
+            if at < forgotten_before or (key.startswith(REAPING_PREFIX) and self._is_obsolete(value)):
                 self._remove(key)
 
-    def _is_dismissed(self, value: bytes) -> bool:
+    def _is_obsolete(self, value: bytes) -> bool:
         try:
             reaping = Reaping.decode(value)
         except MalformedMessage:  # the stored copy is damaged
             return True
-        return self._losses.is_dismissed(dismissal_key(self._engine.context.own_id, reaping.service, reaping.at_ms))
+        key = dismissal_key(self._engine.context.own_id, reaping.service, reaping.at_ms)
+        return self._losses.is_dismissed(key) or self._catalog.expectations.ignores(reaping.service)
 
     # --- storing --------------------------------------------------------------------------------
 

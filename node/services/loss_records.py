@@ -81,8 +81,16 @@ class LossRecords(PlainStore[Loss]):
     prefix = LOSS_RECORD_PREFIX
     key_sizes = (DIGEST_SIZE,)
 
-    def __init__(self, lifetime_s: float, dismissals: Dismissals, on_replaced: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        lifetime_s: float,
+        dismissals: Dismissals,
+        is_ignored: Callable[[str], bool],
+        on_replaced: Callable[[], None],
+    ) -> None:
+        """`is_ignored` tells whether a service is never expected. Such losses must not fill the table."""
         super().__init__()
+        self.is_ignored = is_ignored
         self.guesses: dict[bytes, Loss] = {}
         """Those that this node has yet to confirm."""
         self._lifetime_ms = lifetime_s * 1_000
@@ -112,10 +120,10 @@ class LossRecords(PlainStore[Loss]):
         return 0 if record.is_guess else super().carriers_wanted(record)
 
     def admits(self, key: bytes, record: Loss) -> bool:
-        """Reject a loss that is dismissed, has expired, or ranks below all in a full table."""
-        if self._dismissals.get(record.dismissal_key) is not None or self._has_expired(record):
+        """Reject a loss that is dismissed, ignored or expired, or ranks below all in a full table."""
+        if self._dismissals.get(record.dismissal_key) is not None or self._is_void(record):
             return False
-        has_room = len(self) < LOSSES_MAX or self.get(key) is not None
+        has_room = not self.is_full or self.get(key) is not None
         return has_room or (record.is_reaped, record.at_ms) > self._ranks[0][:2]
 
     def _handle_replaced(self, key: bytes, before: Loss | None, after: Loss | None) -> None:
@@ -135,6 +143,11 @@ class LossRecords(PlainStore[Loss]):
             self.discard(self._ranks[0][2])
         self._on_replaced()
 
+    @property
+    def is_full(self) -> bool:
+        """Whether a further loss is rejected, or displaces another."""
+        return len(self) >= LOSSES_MAX
+
     def current(self) -> list[Loss]:
         """Return the losses that have not expired."""
         oldest_ms = unix_ms() - self._lifetime_ms
@@ -150,12 +163,12 @@ class LossRecords(PlainStore[Loss]):
             self.discard(key)
 
     def expire(self) -> None:
-        """Forget the losses that are too old."""
-        for key in [key for key, loss in self._records.items() if self._has_expired(loss)]:
+        """Forget the losses that are too old, or that are now ignored."""
+        for key in [key for key, loss in self._records.items() if self._is_void(loss)]:
             self.discard(key)
 
-    def _has_expired(self, loss: Loss) -> bool:
-        return loss.at_ms < unix_ms() - self._lifetime_ms
+    def _is_void(self, loss: Loss) -> bool:
+        return loss.at_ms < unix_ms() - self._lifetime_ms or self.is_ignored(loss.service)
 
 
 def _authority(loss: Loss) -> tuple[bool, int]:

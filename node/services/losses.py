@@ -12,6 +12,7 @@ removed from the list.
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from itertools import chain
 
 import trio
 
@@ -39,12 +40,12 @@ from shoal.protocol.ulid import MemberId
 class Losses:
     """Keeps the records in step with the reapings, the leaves on an error, and the failures of ephemeral members."""
 
-    def __init__(self, membership: Membership, listings: Listings) -> None:
+    def __init__(self, membership: Membership, listings: Listings, is_ignored: Callable[[str], bool]) -> None:
         self.changed = trio.Event()
         """Set by each change. Its only waiter replaces it."""
         lifetime_s = membership.settings.reap_after_s
         self.dismissals = Dismissals(lifetime_s, self._handle_dismissal)
-        self.records = LossRecords(lifetime_s, self.dismissals, self._report_change)
+        self.records = LossRecords(lifetime_s, self.dismissals, is_ignored, self._report_change)
         self.endings = Endings(lifetime_s, lambda: self.changed.set())  # noqa: PLW0108  # the event is replaced
         self.unix_time: Callable[[float], float] = lambda _: wall_time()
         """Converts a time on the engine's clock."""
@@ -65,13 +66,13 @@ class Losses:
         """Add or replace a member's reaping, or remove it with None. `is_lost` means that its owner did not."""
         reapings = self._reapings.setdefault(owner, {})
         before = reapings.pop(key, None)
-        if before is not None and before != reaping and not is_lost:
+        has_ended = before is not None and before != reaping and not is_lost
+        if before is not None and has_ended and not self.records.is_ignored(before.service):
             self.dismiss(dismissal_key(owner, before.service, before.at_ms), before.at_ms)
         if reaping is not None:
             reapings[key] = reaping
             if (member := self._membership.get(owner)) is not None:
-                tags = reaping.required_tags
-                loss = loss_on(member, reaping.service, reaping.instance_id, reaping.at_ms, tags, is_reaped=True)
+                loss = _reaped_on(member, reaping)
                 self.records.merge(loss.key, loss)
         if not reapings:
             del self._reapings[owner]
@@ -235,6 +236,18 @@ class Losses:
                 losses = (loss for loss in self.abandoned_by(member, service) if self.records.get(loss.key) is None)
                 yield [loss for loss in losses if not self.is_dismissed(loss.dismissal_key)]
 
+    def undismissed(self) -> list[Loss]:
+        """Return the pending losses, and those that members publish but this node has not recorded.
+
+        A member of 0.7.0 records the losses of ignored services too, and a full table rejects others.
+        """
+        losses = list(chain.from_iterable(self.pending()))
+        for owner in filter(None, map(self._membership.get, self._reapings)):
+            losses += (_reaped_on(owner, reaping) for reaping in self._reapings[owner.id].values())
+        for id in self.records.owners():
+            losses += (self.records.copies(key)[id] for key in self.records.keys_of(id))
+        return [loss for loss in losses if not self.is_dismissed(loss.dismissal_key)]
+
     def is_over(self, loss: Loss) -> bool:
         """Return whether this node knows the end of a loss, for which there may be no dismissal."""
         member = self._membership.get(loss.owner)
@@ -263,6 +276,10 @@ def loss_on(member: Member, service: str, id: str, at_ms: int, tags: frozenset[s
     """Return the loss of one of a member's instances."""
     datacenter = datacenter_of(member).lower()
     return Loss(service, id, at_ms, tags, datacenter, member.id, member.name, member.incarnation, is_reaped)
+
+
+def _reaped_on(member: Member, reaping: Reaping) -> Loss:
+    return loss_on(member, reaping.service, reaping.instance_id, reaping.at_ms, reaping.required_tags, is_reaped=True)
 
 
 def _has_ended(loss: Loss, owner: Member) -> bool:

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from shoal.node.storage.members import ClockReading
 from shoal.node.storage.state import State
@@ -30,11 +30,19 @@ from shoal.protocol.swim.values.evidence import NOTES, REMOVED_NOTE, Cause, Evid
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 
 SAVE_DELAY_S: Final = 5.0
-"""How long updates are collected for one write. Joins, returns and leaves are written at once."""
+"""How long updates are collected for one write. Joins, returns, leaves and maintenance are written at once."""
 VERDICT_DELAY_S: Final = 0.5
 """The same for failures. Handlers get a failure again if a crash loses it, but those of a rack should share writes."""
 
 _log = logging.getLogger("shoal.node")
+
+
+class _Summary(NamedTuple):
+    """What decides how a start treats a member."""
+
+    status: Status
+    state: PeerState
+    is_in_maintenance: bool = False
 
 
 class MemberList:
@@ -58,7 +66,7 @@ class MemberList:
         """The names of the remembered members."""
         self._reported: dict[MemberId, Evidence] = {}
         """The failures of listed members that this run only heard of. The engine drops their time when they end."""
-        self._saved: dict[MemberId, tuple[Status, PeerState]] = {}
+        self._saved: dict[MemberId, _Summary] = {}
         self._unsaved: set[MemberId] = set()
         self.is_restored = False
         """Whether this node was a member of a cluster when it last stopped."""
@@ -172,7 +180,7 @@ class MemberList:
                 if is_member and self._is_current(entry, state):
                     states[id] = state
                     self._restore_entry(id, entry)
-            self._saved[id] = (Status.LEFT, GONE)  # a placeholder, so that `flush` knows that a row exists
+            self._saved[id] = _Summary(Status.LEFT, GONE)  # a placeholder, so that `flush` knows that a row exists
 
         self._expect([id for id, state in states.items() if state is not GONE or not self._past[id].is_gone])
         self.is_restored = is_member and clock is not None
@@ -238,24 +246,27 @@ class MemberList:
         """
         saved = self._saved.get(id)
         current = self._summarize(id)
-        if saved is None or current is None or current[0] is not Status.FAILED:
+        if saved is None or current is None or current.status is not Status.FAILED:
             return current != saved
-        return saved[1] is GONE and current[1] is not GONE
+        return saved.state is GONE and current.state is not GONE
 
     def _has_new_status(self, id: MemberId) -> bool:
         saved = self._saved.get(id)
         current = self._summarize(id)
-        return saved is not None and current is not None and saved[0] is not current[0]
+        return saved is not None and current is not None and saved.status is not current.status
 
     def _is_under_suspicion(self, id: MemberId) -> bool:
         """Return whether a verdict or a refutation will follow, whose write can include the suspicion."""
         member = self._membership.get(id)
         return member is not None and member.status is Status.SUSPECT and not member.listed_accused
 
-    def _summarize(self, id: MemberId) -> tuple[Status, PeerState] | None:
-        """Return what decides how a start treats a member."""
+    def _summarize(self, id: MemberId) -> _Summary | None:
         known = self._membership.get(id) or self._past.get(id)
-        return None if known is None else (known.serf_status, self._peers.state_to_store(id))
+        member = self.known(id)
+        if known is None:
+            return None
+        is_in_maintenance = member is not None and member.record.is_in_maintenance
+        return _Summary(known.serf_status, self._peers.state_to_store(id), is_in_maintenance)
 
     def flush(self) -> None:
         """Queue a write of the members that have changed."""
@@ -268,7 +279,7 @@ class MemberList:
             entry = self.get(id) or self._past.get(id)
             summary = self._summarize(id)
             if self._saved.pop(id, None) or entry:
-                rows[id] = entry.to_stored(summary[1]) if entry and summary else None
+                rows[id] = entry.to_stored(summary.state) if entry and summary else None
             if summary:
                 self._saved[id] = summary
         self._unsaved = set()

@@ -149,13 +149,21 @@ class PeerFeed:
         if change.kind is not ChangeKind.FAILED or (member := self._membership.get(change.id)) is None:
             return
         is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
-        if is_refused or member.record.stop_grace_s:
+        is_planned = member.record.is_in_maintenance and self._is_every_peer_in_maintenance()
+        if is_refused or member.record.stop_grace_s or is_planned:
             self._peers.apply(now, Input.ENDED, [member.id])
         else:
             was_cut_off = self._peers.is_cut_off
             self._peers.handle_timeout(now, member.id, hears_nobody=self._hears_nobody(member))
             if self._peers.is_cut_off and not was_cut_off:
                 self._driver.engine.handle_absence(now)
+
+    def _is_every_peer_in_maintenance(self) -> bool:
+        """Return whether maintenance would explain the silence of all peers, so that it cannot isolate this node.
+
+        Otherwise a peer in maintenance counts as silent like any other, or a cut-off node could seem to lose too few.
+        """
+        return all(member.record.is_in_maintenance for member in self._listed(*PRESENT, SILENT))
 
     def _hears_nobody(self, failed: Member) -> bool:
         """Return whether every probe has gone unanswered since a member was accused."""

@@ -51,6 +51,8 @@ class Expectation:
     datacenters: tuple[str, ...]
     """Sorted. Empty unless `where` is DATACENTERS."""
     written_at_ms: int
+    has_dismissed: bool = False
+    """For a tombstone: whether its writer has dismissed the losses that it retires. Release 0.7.0 does not."""
 
     @property
     def key(self) -> bytes:
@@ -61,6 +63,10 @@ class Expectation:
     def is_prefix(self) -> bool:
         """Whether it applies to every name that begins like its own."""
         return self.service.endswith(WILDCARD)
+
+    def covers(self, datacenter: str) -> bool:
+        """Return whether it says anything about a datacenter."""
+        return self.where is not Where.DATACENTERS or datacenter in self.datacenters
 
     def validate(self) -> None:
         """Raise InvalidRequest if it cannot be applied or published."""
@@ -83,7 +89,8 @@ class Expectation:
 
     def encode(self) -> bytes:
         """Return the value of its record."""
-        return pack((self.service, self.where.value, self.datacenters, self.written_at_ms))
+        fields = (self.service, self.where.value, self.datacenters, self.written_at_ms)
+        return pack((*fields, True) if self.has_dismissed else fields)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
@@ -92,7 +99,8 @@ class Expectation:
         Raises:
             MalformedMessage: a field has the wrong type, or the expectation is invalid.
         """
-        service, where, names, written_at_ms = expect_fields(unpack(data, FIELDS_MAX), "expectation", 4)
+        fields = unpack(data, FIELDS_MAX)
+        service, where, names, written_at_ms = expect_fields(fields, "expectation", 4)
         if where not in tuple(Where):
             raise MalformedMessage("an expectation has an unknown scope")
         names = expect_array(names, "datacenters", DATACENTERS_MAX)
@@ -101,6 +109,7 @@ class Expectation:
             Where(where),
             tuple(expect_any_text(name, "datacenter", DATACENTER_LENGTH_MAX, 1) for name in names),
             expect_int(written_at_ms, "time", U63_MAX),
+            has_dismissed=fields[4:5] == (True,),
         )
         try:
             expectation.validate()

@@ -38,7 +38,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, Forgotten, Packet, StreamMessage
 from shoal.protocol.wire.relay import FactBatch
-from shoal.protocol.wire.statement import Record, Revocation
+from shoal.protocol.wire.statement import IN_MAINTENANCE, Record, Revocation
 
 
 class Engine(Components):
@@ -375,6 +375,15 @@ class Engine(Components):
         """Change the capabilities that this node announces, and broadcast its new record."""
         self.check_stall(now)
         self._update(now, replace(self.local.profile, capabilities=capabilities))
+        return self.context.drain()
+
+    def set_maintenance(self, now: float, *, is_enabled: bool) -> list[Effect]:
+        """Say in this node's record whether it is in maintenance. That is no member event."""
+        self.check_stall(now)
+        profile = self.local.profile
+        capabilities = profile.capabilities | IN_MAINTENANCE if is_enabled else profile.capabilities & ~IN_MAINTENANCE
+        if capabilities != profile.capabilities:
+            self.local.update(now, replace(profile, capabilities=capabilities))
         return self.context.drain()
 
     def set_address(self, now: float, address: Address) -> list[Effect]:

@@ -95,6 +95,7 @@ class Reaper:
         eviction = member.entry.eviction
         if eviction is None or not eviction.prune or member.status is not Status.LEFT:
             return False
+        self._context.counters.prunes += 1
         self.reap(now, member, gone_at=now - self._context.settings.reap_after_s)
         self._context.publish(now, MemberEvent.LEFT, member.id)
         return True

@@ -102,6 +102,8 @@ EXPORTS_CATALOG = 256
 """The capability bit of a node that serves HTTP, and can be chosen to export the metrics of the catalog."""
 LEFT_ON_ERROR = 512
 """Set among the capability bits of a leave that an error caused. Older releases see an ordinary leave."""
+IN_MAINTENANCE = 1_024
+"""Set among the capability bits of a member that is in maintenance. Unlike its facts, its record is stored by peers."""
 SCOPES_EXTERNAL_NODES = 2_048
 """The capability bit of a node that keeps the external nodes of different datacenters apart."""
 NAMES_MISSING = 8_192
@@ -182,6 +184,11 @@ class Record:
     def is_ephemeral(self) -> bool:
         """Whether the member's failure is routine, as for a spot host or a temporary node."""
         return bool(self.capabilities & IS_EPHEMERAL)
+
+    @property
+    def is_in_maintenance(self) -> bool:
+        """Whether the member is in maintenance. Releases up to 0.7.0 say so only in their facts."""
+        return bool(self.capabilities & IN_MAINTENANCE)
 
     @property
     def goodbye(self) -> bool:

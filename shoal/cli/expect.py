@@ -1,14 +1,17 @@
 """The `expect` command."""
 
+import shlex
+from collections.abc import Iterator
 from contextlib import suppress
 
 import click
 
-from shoal.api.answers.services import ExpectationAnswer
+from shoal.api.answers.services import ExpectationAnswer, ServicesAnswer
 from shoal.cli.completion import complete_services
 from shoal.cli.output import print_json, print_table, print_text
 from shoal.cli.session import Session, agent_command
 from shoal.client.error import RefusedError
+from shoal.protocol.escape import escape
 
 
 @click.command()
@@ -18,7 +21,7 @@ from shoal.client.error import RefusedError
 )
 @click.option("--anywhere", is_flag=True, help="Expect it in at least one datacenter.")
 @click.option("--never", is_flag=True, help="Raise no alerts for it. NAME may end in * to match a prefix.")
-@click.option("--clear", is_flag=True, help="Remove the expectation.")
+@click.option("--clear", is_flag=True, help="Remove the expectation, and retire the losses that it covers.")
 @agent_command
 def expect(
     session: Session, name: str | None, datacenters: tuple[str, ...], anywhere: bool, never: bool, clear: bool
@@ -26,7 +29,7 @@ def expect(
     """Say where the service NAME must be running, or list what is expected.
 
     An expected service without a usable instance is down, even if it was deregistered, its host left cleanly or all its
-    instances are in maintenance. Its required tags apply in the same places. Elsewhere it is at worst degraded.
+    instances are in maintenance. Its required tags apply only there. Other datacenters raise their alerts as usual.
 
     By default, it is expected in the agent's datacenter. The setting belongs to the cluster, replaces any earlier one
     for that name, and does not affect lookups. With --acl, a change needs an admin token.
@@ -58,14 +61,39 @@ def expect(
 
 def _set(session: Session, name: str, where: str, datacenters: tuple[str, ...]) -> None:
     earlier: list[ExpectationAnswer] = []
+    catalog = None
     with suppress(RefusedError):  # an agent that is cut off cannot list them, but takes the write
         earlier = [one for one in session.client.expectations()["expectations"] if one["service"] == name.lower()]
+        catalog = session.client.services()  # afterward, even a mistyped service would be listed as a problem
     answer = session.client.expect(name, where, datacenters or None)
     dropped = [name for one in earlier for name in one["datacenters"] if name not in answer["datacenters"]]
     text = f"{answer['service']} is expected {_describe(answer)}"
     if dropped and where == "datacenters":
         text += f", and no longer in {', '.join(dropped)}; repeat --datacenter to name several"
     session.report(answer, text)
+    if catalog is not None and (mistakes := list(_find_unknown_names(answer, catalog))):
+        undo = _command_for(earlier[0]) if earlier else ("shoal", "expect", answer["service"], "--clear")
+        warning = f"warning: {', and '.join(mistakes)}, so the service counts as down."
+        print_text(escape(f"{warning} If that is a mistake, undo it with `{shlex.join(undo)}`."), err=True)
+
+
+def _find_unknown_names(expectation: ExpectationAnswer, catalog: ServicesAnswer) -> Iterator[str]:
+    """Describe the names that the cluster does not know. They may be right, because a deploy can follow."""
+    if expectation["where"] == "never":
+        return
+    services = {one["name"].lower() for one in catalog["services"]}
+    lost = {one["name"] for one in catalog.get("problems", ()) if one["lost_at"] is not None}
+    if expectation["service"] not in services | lost:
+        yield f"no service named {expectation['service']} is known"
+    for name in expectation["datacenters"]:
+        if name not in catalog.get("datacenters", (name,)):
+            hint = " (repeat --datacenter to name several)" if "," in name else ""
+            yield f"no datacenter named {name} is known{hint}"
+
+
+def _command_for(expectation: ExpectationAnswer) -> tuple[str, ...]:
+    options = [word for name in expectation["datacenters"] for word in ("--datacenter", name)]
+    return ("shoal", "expect", expectation["service"], *(options or [f"--{expectation['where']}"]))
 
 
 def _list(session: Session) -> None:

@@ -265,7 +265,8 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}, and no member reports it as failed"
           runbook: "Prometheus's targets page shows the error. Check the token, the certificate, and the firewall for the HTTP port."
       # One alert for each member, which lasts while any exporter names the member. If no scraped agent names the failed
-      # members, a single alert counts them. One exporter is enough for an excuse: a newer one may not know of maintenance.
+      # members, a single alert counts them. One exporter is enough for an excuse, because a restarted one may not know
+      # that a member of 0.7.0 is in maintenance.
       - alert: ShoalMemberFailed
         expr: >
           (
@@ -325,7 +326,7 @@ groups:
         annotations:
           summary: "Nodes have disagreed about the cluster's state for ten minutes"
           runbook: "Compare `shoal members` on several nodes. If one node always differs, check that it can open and accept TCP connections, which state sync needs."
-      # A planned scale-down to one host does not count: its peers have left or were excused, and no other has failed.
+      # A planned scale-down to one host does not count: its peers left, were pruned or are excused, and no other has failed.
       # Nor does a host whose peers were all ephemeral, since it may have restarted and never seen them go.
       - alert: ShoalAlone
         expr: >
@@ -335,7 +336,9 @@ groups:
           unless on (job, cluster, instance) (
             shoal_members{status="failed"} == ignoring (status) shoal_members_excused
             and on (job, cluster) (
-              max_over_time(shoal_members{status="left"}[1d]) > 0 or max_over_time(shoal_members_excused[1d]) > 0
+              max_over_time(shoal_members{status="left"}[1d]) > 0
+              or max_over_time(shoal_members_excused[1d]) > 0
+              or increase(shoal_members_pruned_total[1d]) > 0
             )
           )
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalAlone"}
@@ -513,8 +516,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The catalog has reached 80% of its limit"
-          runbook: "Deregister services or checks, or split the cluster. At the limit, nodes drop instances and return errors for unknown names."
+          summary: "The catalog is full or nearly full"
+          runbook: "`shoal status` says which limit is near. Deregister services or checks, or split the cluster: at the limit, nodes drop instances and return errors for unknown names. If finished jobs fill the table of lost services, run `shoal expect` with `--never` for them."
       - alert: ShoalChangesLate
         expr: >
           max by (job, cluster, kind) (shoal_finding{kind=~"changes-missing|changes-delayed"}) == 1

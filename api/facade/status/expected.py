@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.service_health import HealthFilter, read_instances
@@ -11,6 +12,13 @@ from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.expectation import Where
 from shoal.protocol.catalog.loss import required_tags_of
+
+_OUTSIDE_SCOPE: Final = {
+    Where.DATACENTERS: Expected.ELSEWHERE,
+    Where.ANYWHERE: Expected.IN_ANY,
+    Where.NEVER: Expected.NEVER,
+}
+"""What an expectation means for a datacenter that it does not name."""
 
 
 def apply_expectations(
@@ -33,7 +41,7 @@ def apply_expectations(
 
     for key, tally in tallies.items():
         if tally.expected is not Expected.HERE and (found := expectations.of(key.service)) is not None:
-            tally.expected = Expected.NEVER if found.where is Where.NEVER else Expected.ELSEWHERE
+            tally.expected = _OUTSIDE_SCOPE[found.where]
             tally.missing_tags = tally.missing_tags and ()
             _drop_own_finding(tally, tallies.get(ServiceKey(key.service, ANYWHERE)))
         yield

@@ -90,7 +90,10 @@ ADVICE: Final[dict[str, str]] = {
     Kind.GRACE_PERIODS_DIFFER: "Set the same `--restart-grace`, `--host-timeout` and `--link-timeout` on all members.",
     Kind.OPERATOR_KEYS_DIFFER: "Set the same `--revocation-operator-key` on all members before you change any keys.",
     Kind.ROTATION_UNFINISHED: "See `shoal keys list`, and finish with `shoal keys use` and `shoal keys retire`.",
-    Kind.CATALOG_FULL: "Deregister services or checks that you do not need, or split the cluster.",
+    Kind.CATALOG_FULL: (
+        "Deregister services or checks that you do not need, or split the cluster. "
+        "If finished jobs count as lost, run `shoal expect 'PREFIX*' --never`."
+    ),
     Kind.CHANGES_MISSING: (
         "Check the network between them for loss and a small MTU, and allow TCP on the gossip port. "
         "If the owner runs an older release, reduce its checks with changing output, or upgrade it."

@@ -163,6 +163,8 @@ def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
         yield _problem(Kind.CATALOG_FULL, "the catalog is full, so instances are missing", is_critical=True)
     elif node.membership.facts.usage() >= CATALOG_NOTICE_SHARE:
         yield _problem(Kind.CATALOG_FULL, f"the catalog has reached {CATALOG_NOTICE_SHARE:.0%} of its limit")
+    if node.catalog.losses.records.is_full:
+        yield _problem(Kind.CATALOG_FULL, "the table of lost services is full, so a new loss may go unreported")
     if node.driver.is_often_late:
         yield _problem(Kind.TIMERS_LATE, f"timers keep firing more than {VERY_LATE_S * 1000:.0f} ms late")
     if not node.is_reloaded:

@@ -27,6 +27,7 @@ from shoal.protocol.catalog.loss import Loss, required_tags_of
 from shoal.protocol.catalog.manifest import NODE_SCOPE
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import format_ulid
 
 INSTANCES_PER_STEP: Final = 64
@@ -85,7 +86,7 @@ class ServiceHealth:
         for losses in node.catalog.losses.pending():
             for loss in losses:
                 if includes(loss.datacenter) and not node.catalog.expectations.excuses(loss):
-                    self._add_loss(catalog, loss)
+                    self._add_loss(node, catalog, loss)
             yield
         for datacenter, tallies in self._by_datacenter.items():
             for service, tally in tallies.items():
@@ -182,14 +183,18 @@ class ServiceHealth:
         is_unconfirmed = catalog.is_unconfirmed(format_ulid(entry.member.id))
         for service in (one.lower() for one in services if one != AGENT_SERVICE):
             tally = self._by_datacenter[datacenter][service]
+            if entry.member.record.is_in_maintenance:
+                tally.in_maintenance += 1
+                continue
             tally.critical += 1
             tally.has_failing_node = True
             tally.is_in_doubt |= is_unconfirmed
             self.affected[name].add(ServiceKey(service, datacenter))
 
-    def _add_loss(self, catalog: CatalogView, loss: Loss) -> None:
+    def _add_loss(self, node: Node, catalog: CatalogView, loss: Loss) -> None:
         """Count a service as lost if it has no instance outside maintenance. The latest of its losses describes it."""
-        if loss.node in self.in_maintenance:
+        owner = node.member_list.known(loss.owner)
+        if loss.node in self.in_maintenance or (owner is not None and _is_away_for_maintenance(owner)):
             return
         tally = self._by_datacenter[loss.datacenter][loss.service]
         if not tally.total:
@@ -227,3 +232,8 @@ class ServiceHealth:
                 tally.standby += standby
                 tally.failing_on.remove(name)
             yield
+
+
+def _is_away_for_maintenance(member: Member) -> bool:
+    """Return whether a member's record says so. After a restart, this node has no facts of a member that is down."""
+    return member.record.is_in_maintenance and not member.record.has_left

@@ -19,7 +19,9 @@ class Expected(Enum):
     UNSAID = auto()
     HERE = auto()
     ELSEWHERE = auto()
-    """It is expected in other datacenters, or in any. Here it is at worst degraded."""
+    """It is expected in other datacenters. Here it is judged as usual, except that it needs no required tag."""
+    IN_ANY = auto()
+    """It is expected in any datacenter, which has a tally of its own. Here it is at worst degraded."""
     NEVER = auto()
 
 
@@ -73,10 +75,16 @@ class Tally:
             return "maintenance"
         if self.expected is Expected.NEVER:
             return "passing" if self.passing else "uncounted"
-        is_outage = not self.usable or bool(self.missing_tags)
-        if is_outage and self.expected is not Expected.ELSEWHERE:
+        if self._is_outage:
             return "unknown" if self.is_in_doubt else "down"
         return "passing" if self.passing + self.standby == total else "degraded"
+
+    @property
+    def _is_outage(self) -> bool:
+        if self.expected is Expected.IN_ANY:
+            return False
+        is_replica_site = self.expected is Expected.ELSEWHERE and self.standby == self.total
+        return bool(self.missing_tags) or not (self.usable or is_replica_site)
 
     def expect_here(self, *, is_partial: bool) -> None:
         """Record that the service is expected in this datacenter, of which this node may have a partial view."""

@@ -1,17 +1,58 @@
-"""`shoal expect` says what it has set, and what that replaces."""
+"""`shoal expect` says what it has set, what that replaces, and whether it looks like a mistake."""
+
+import pytest
 
 PATH = "/v1/cluster/expectations"
+COUNTS = {"tags": [], "instances": 1, "passing": 1, "warning": 0, "critical": 0}
+SERVICES = {"index": 1, "services": [{"name": "Web", **COUNTS}], "datacenters": ["dc1", "dc2"], "problems": []}
 
 
-def expectation(*datacenters):
-    return {"service": "web", "where": "datacenters", "datacenters": datacenters, "changed_at": "2027-01-01T00:00:00Z"}
+def expectation(*datacenters, service="web", where="datacenters"):
+    return {"service": service, "where": where, "datacenters": datacenters, "changed_at": "2027-01-01T00:00:00Z"}
+
+
+def answer(agent, written, *earlier, services=SERVICES):
+    agent.answer("GET /v1/cluster/services", services)
+    agent.answer(f"GET {PATH}", {"expectations": earlier})
+    agent.answer(f"PUT {PATH}/{written['service']}", written)
 
 
 def test_output_names_the_datacenters_that_were_dropped(run, agent):
-    agent.answer(f"GET {PATH}", {"expectations": [expectation("dc1", "dc2")]})
-    agent.answer(f"PUT {PATH}/web", expectation("dc2"))
-    assert "web is expected in dc2, and no longer in dc1" in run("expect", "web").stdout
+    answer(agent, expectation("dc2"), expectation("dc1", "dc2"))
+    result = run("expect", "web")
+    assert "web is expected in dc2, and no longer in dc1" in result.stdout
+    assert not result.stderr
 
 
 def test_options_exclude_each_other(run):
     assert "pass only one of" in run("expect", "web", "--never", "--anywhere").stderr
+
+
+@pytest.mark.parametrize("options", [(), ("--anywhere",), ("--json",)])
+def test_unknown_service_gets_a_warning(run, agent, options):
+    is_anywhere = "--anywhere" in options
+    answer(agent, expectation(service="list", where="anywhere") if is_anywhere else expectation("dc1", service="list"))
+    result = run("expect", "list", *options)
+    warning = " ".join(result.stderr.split())
+    assert "no service named list is known" in warning
+    assert "`shoal expect list --clear`" in warning
+    assert result.exit_code == 0
+
+
+def test_unknown_datacenter_gets_a_warning_that_restores_the_earlier_expectation(run, agent):
+    answer(agent, expectation("dc1,dc2"), expectation("dc1", "dc2"))
+    warning = " ".join(run("expect", "web", "--datacenter", "dc1,dc2").stderr.split())
+    assert "no datacenter named dc1,dc2 is known" in warning
+    assert "repeat --datacenter" in warning
+    assert "`shoal expect web --datacenter dc1 --datacenter dc2`" in warning
+
+
+def test_lost_service_is_known(run, agent):
+    lost = {"name": "db", "datacenter": "dc1", "state": "down", "summary": "", "lost_at": "2027-01-01T00:00:00Z"}
+    answer(agent, expectation("dc1", service="db"), services=SERVICES | {"problems": [lost]})
+    assert not run("expect", "db").stderr
+
+
+def test_service_that_is_never_expected_need_not_exist(run, agent):
+    answer(agent, expectation(service="job", where="never"))
+    assert not run("expect", "job", "--never").stderr

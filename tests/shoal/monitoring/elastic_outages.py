@@ -114,6 +114,45 @@ async def one_host_cluster_reboots_in_maintenance(site):
     await reboot_in_maintenance(site, "n1", down_s=600)
 
 
+@elastic(duration_s=720)
+async def database_host_returns_last_from_a_shutdown(site):
+    await site.register("n3", "db")
+    await site.begin()
+    for host in ("n1", "n2", "n3"):
+        await site.call(host, "PUT", "/v1/cluster/maintenance", {"enabled": True})
+    await trio.sleep(65)
+    async with trio.open_nursery() as nursery:
+        for host, down_s in (("n1", 60), ("n2", 60), ("n3", 360)):
+            nursery.start_soon(site.restart, host, down_s)
+
+
+@elastic(duration_s=600)
+async def all_but_one_host_lose_power_in_maintenance(site):
+    await site.begin()
+    for host in ("n2", "n3"):
+        await site.call(host, "PUT", "/v1/cluster/maintenance", {"enabled": True})
+    await trio.sleep(5)
+    await site.kill("n2", "n3")
+
+
+@elastic(duration_s=600)
+async def cluster_is_pruned_to_one_host(site):
+    await site.begin()
+    for host in ("n2", "n3"):
+        await site.kill(host)
+        await trio.sleep(20)
+        await site.call("n1", "POST", "/v1/cluster/force-leave", {"node": host, "prune": True})
+
+
+@elastic(Alert("ShoalServiceDown", {"datacenter": "dc2", "service": "web"}, fires=(55, 105)), hosts=THREE_SITES)
+async def service_dies_where_it_is_not_expected(site):
+    for host in ("n1", "n2"):
+        await site.register(host, "web")
+    await site.expect("web")
+    await site.begin()
+    await site.report("n2", "web", "critical")
+
+
 @elastic(member_failed("n3", fires=(3_700, 3_800)), duration_s=3_900)
 async def host_in_maintenance_never_returns(site):
     await reboot_in_maintenance(site, "n3", down_s=10_000)
