@@ -199,7 +199,8 @@ class Catalog:
 
     def _handle_expectation(self) -> None:
         self.topics.touch((SERVICES,))
-        self.external.changed.set()  # expectations follow a renamed datacenter too, which needs its members stored
+        # Expectations follow a renamed datacenter. Wake the task that stores its members, by which it is recognized.
+        self.external.changed.set()
 
     # --- facts ----------------------------------------------------------------------------------
 

@@ -4,6 +4,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from shoal.node.clock import unix_ms
 from shoal.node.records.outbox import Outbox
@@ -92,7 +93,8 @@ class ExpectationRegistry:
         """Replace a datacenter's former name in every expectation. Return False if a write failed.
 
         Each renamed member does this. A version is dated just after the one that it replaces, so all write the same,
-        and none overwrites a later change by an operator.
+        and none overwrites a later change by an operator. Nothing could end a loss under the former name, so it is
+        retired, and the service is missing under the new one instead.
         """
         for key in [one.key for one in self.current() if former in one.datacenters]:
             earlier = self._store.get(key)
@@ -102,6 +104,7 @@ class ExpectationRegistry:
             moved = replace(earlier, datacenters=names, written_at_ms=earlier.written_at_ms + 1)
             try:
                 moved.validate()
+                await self._retire_matching(partial(_is_loss_of, earlier.service, former))
                 await self._write(moved)
             except (InvalidRequest, StoreError) as error:
                 _log.warning("cannot move the expectation for %a to %s: %s", earlier.service, current, error)
@@ -121,6 +124,10 @@ class ExpectationRegistry:
             return False
         await self.put(service, Where.CLEARED)
         return True
+
+
+def _is_loss_of(service: str, datacenter: str, loss: Loss) -> bool:
+    return (loss.service, loss.datacenter) == (service, datacenter)
 
 
 def _describe(expectation: Expectation) -> str:

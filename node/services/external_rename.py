@@ -156,7 +156,7 @@ class ExternalRename:
             _log.warning(text, len(services), services[0], self._former, reason)
 
     async def _adopt(self) -> bool:
-        """Move what the former datacenter has to the current one; return False if a write failed."""
+        """Move the expectations and external nodes to the current datacenter; return False if a write failed."""
         if not await self._expectations.follow_rename(self._former, self._datacenter.lower()):
             return False
         entries = self._catalog.external

@@ -239,7 +239,8 @@ class Losses:
     def undismissed(self) -> list[Loss]:
         """Return the pending losses, and those that members publish but this node has not recorded.
 
-        A member of 0.7.0 records the losses of ignored services too, and a full table rejects others.
+        This node skips those of ignored services, which 0.7.0 still publishes, and those beyond a full table. Unless
+        they are dismissed too, it would record them later.
         """
         losses = list(chain.from_iterable(self.pending()))
         for owner in filter(None, map(self._membership.get, self._reapings)):

@@ -161,7 +161,7 @@ class PeerFeed:
     def _is_every_peer_in_maintenance(self) -> bool:
         """Return whether maintenance would explain the silence of all peers, so that it cannot isolate this node.
 
-        Otherwise a peer in maintenance counts as silent like any other, or a cut-off node could seem to lose too few.
+        If only some are in maintenance, they count as silent. A node whose cable is out must still find a large loss.
         """
         return all(member.record.is_in_maintenance for member in self._listed(*PRESENT, SILENT))
 

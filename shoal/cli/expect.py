@@ -29,7 +29,8 @@ def expect(
     """Say where the service NAME must be running, or list what is expected.
 
     An expected service without a usable instance is down, even if it was deregistered, its host left cleanly or all its
-    instances are in maintenance. Its required tags apply only there. Other datacenters raise their alerts as usual.
+    instances are in maintenance. Its required tags apply only there.
+    In other datacenters, it still pages if it fails or is lost.
 
     By default, it is expected in the agent's datacenter. The setting belongs to the cluster, replaces any earlier one
     for that name, and does not affect lookups. With --acl, a change needs an admin token.
@@ -69,10 +70,12 @@ def _set(session: Session, name: str, where: str, datacenters: tuple[str, ...]) 
     dropped = [name for one in earlier for name in one["datacenters"] if name not in answer["datacenters"]]
     text = f"{answer['service']} is expected {_describe(answer)}"
     if dropped and where == "datacenters":
-        text += f", and no longer in {', '.join(dropped)}; repeat --datacenter to name several"
+        text += f", and no longer in {', '.join(dropped)}"
+        if len(datacenters) <= 1:
+            text += "; repeat --datacenter to name several"
     session.report(answer, text)
     if catalog is not None and (mistakes := list(_find_unknown_names(answer, catalog))):
-        undo = _command_for(earlier[0]) if earlier else ("shoal", "expect", answer["service"], "--clear")
+        undo = ("shoal", "expect", answer["service"], *_choose_undo_options(answer, earlier, catalog))
         warning = f"warning: {', and '.join(mistakes)}, so the service counts as down."
         print_text(escape(f"{warning} If that is a mistake, undo it with `{shlex.join(undo)}`."), err=True)
 
@@ -91,9 +94,17 @@ def _find_unknown_names(expectation: ExpectationAnswer, catalog: ServicesAnswer)
             yield f"no datacenter named {name} is known{hint}"
 
 
-def _command_for(expectation: ExpectationAnswer) -> tuple[str, ...]:
-    options = [word for name in expectation["datacenters"] for word in ("--datacenter", name)]
-    return ("shoal", "expect", expectation["service"], *(options or [f"--{expectation['where']}"]))
+def _choose_undo_options(
+    written: ExpectationAnswer, earlier: list[ExpectationAnswer], catalog: ServicesAnswer
+) -> list[str]:
+    """Return to the earlier expectation, or else keep the right part of the new one, unless they have mistakes too."""
+    known = [name for name in written["datacenters"] if name in catalog.get("datacenters", ())]
+    corrected: list[ExpectationAnswer] = [{**written, "datacenters": known}] if known else []
+    for expectation in (*earlier, *corrected):
+        if not any(_find_unknown_names(expectation, catalog)):
+            options = [word for name in expectation["datacenters"] for word in ("--datacenter", name)]
+            return options or [f"--{expectation['where']}"]
+    return ["--clear"]
 
 
 def _list(session: Session) -> None:

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 
 from shoal.api.facade.catalog import CatalogNode, CatalogView
+from shoal.api.facade.excuses import Excuse, excuse_of
 from shoal.api.facade.service_health import HealthFilter, Instance, read_instances
 from shoal.api.facade.status.expected import apply_expectations
 from shoal.api.facade.status.roles import count_standby, tags_of
@@ -21,13 +22,13 @@ from shoal.api.facade.status.tally import ANYWHERE, STATES_BEST_FIRST, ServiceKe
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
+from shoal.node.view.entry import ListEntry
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.loss import Loss, required_tags_of
 from shoal.protocol.catalog.manifest import NODE_SCOPE
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import format_ulid
 
 INSTANCES_PER_STEP: Final = 64
@@ -183,7 +184,7 @@ class ServiceHealth:
         is_unconfirmed = catalog.is_unconfirmed(format_ulid(entry.member.id))
         for service in (one.lower() for one in services if one != AGENT_SERVICE):
             tally = self._by_datacenter[datacenter][service]
-            if entry.member.record.is_in_maintenance:
+            if _is_down_for_maintenance(node, entry):
                 tally.in_maintenance += 1
                 continue
             tally.critical += 1
@@ -193,8 +194,7 @@ class ServiceHealth:
 
     def _add_loss(self, node: Node, catalog: CatalogView, loss: Loss) -> None:
         """Count a service as lost if it has no instance outside maintenance. The latest of its losses describes it."""
-        owner = node.member_list.known(loss.owner)
-        if loss.node in self.in_maintenance or (owner is not None and _is_away_for_maintenance(owner)):
+        if loss.node in self.in_maintenance or _is_down_for_maintenance(node, node.member_list.get(loss.owner)):
             return
         tally = self._by_datacenter[loss.datacenter][loss.service]
         if not tally.total:
@@ -234,6 +234,11 @@ class ServiceHealth:
             yield
 
 
-def _is_away_for_maintenance(member: Member) -> bool:
-    """Return whether a member's record says so. After a restart, this node has no facts of a member that is down."""
-    return member.record.is_in_maintenance and not member.record.has_left
+def _is_down_for_maintenance(node: Node, entry: ListEntry | None) -> bool:
+    """Return whether a member has failed in maintenance, judging by its record, because its facts may be gone.
+
+    If this node did not see it fail, the maintenance may have ended before that. It then counts only for the hour.
+    """
+    if entry is None or entry.serf_status is not Status.FAILED or not entry.member.record.is_in_maintenance:
+        return False
+    return entry.has_verdict or excuse_of(node, entry.member) is Excuse.MAINTENANCE

@@ -47,6 +47,18 @@ def test_unknown_datacenter_gets_a_warning_that_restores_the_earlier_expectation
     assert "`shoal expect web --datacenter dc1 --datacenter dc2`" in warning
 
 
+def test_undo_repeats_no_earlier_mistake(run, agent):
+    answer(agent, expectation("dc1", service="list"), expectation("dc1", service="list"))
+    assert "`shoal expect list --clear`" in " ".join(run("expect", "list").stderr.split())
+
+
+def test_undo_keeps_the_datacenters_that_exist(run, agent):
+    """Clearing would also retire a loss there."""
+    answer(agent, expectation("dc1", "dc22"))
+    result = run("expect", "web", "--datacenter", "dc1", "--datacenter", "dc22")
+    assert "`shoal expect web --datacenter dc1`" in " ".join(result.stderr.split())
+
+
 def test_lost_service_is_known(run, agent):
     lost = {"name": "db", "datacenter": "dc1", "state": "down", "summary": "", "lost_at": "2027-01-01T00:00:00Z"}
     answer(agent, expectation("dc1", service="db"), services=SERVICES | {"problems": [lost]})

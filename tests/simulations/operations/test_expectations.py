@@ -273,6 +273,17 @@ async def test_expectations_follow_a_renamed_datacenter(cluster, is_together):
     assert await problems(cluster) == {}
 
 
+@simulated(nodes=1)
+async def test_expected_service_that_is_lost_pages_only_under_the_new_name(cluster):
+    n1 = cluster["n1"]
+    await expect(n1, "app")
+    await n1.node.register("app", checks=[REAPED])
+    await trio.sleep(100)
+    n1.settings["datacenter"] = "east"
+    await n1.restart()
+    assert await problems(cluster) == {("app", "east"): "down"}
+
+
 @simulated(nodes=2)
 async def test_expectations_stay_when_a_host_moves_to_another_site(cluster):
     moved = await cluster.add(datacenter="dc2")

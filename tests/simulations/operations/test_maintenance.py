@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from shoal.api.facade import excuses
 from shoal.simulations.operations import simulated
 from tests.simulations.operations.fleet import VERDICT_S, add_ephemeral, findings
 from tests.support.effort import long_cases
@@ -52,6 +53,19 @@ async def test_restarted_hosts_excuse_a_member_for_an_hour(cluster, down_s):
         await machine.start()
     await trio.sleep(down_s)
     assert await findings(cluster) == ([] if down_s < HOUR_S else [("member-failed",)])
+
+
+@simulated(nodes=2)
+async def test_maintenance_that_may_be_outdated_silences_services_only_for_the_hour(cluster, monkeypatch):
+    monkeypatch.setattr(excuses, "MAINTENANCE_DOWNTIME_S", VERDICT_S)
+    n1, n2 = cluster.machines
+    await set_maintenance([n2])
+    await n1.stop()
+    await set_maintenance([n2], is_enabled=False)
+    await n2.lose()
+    await n1.start()
+    await trio.sleep(2 * VERDICT_S)
+    assert await findings(cluster) == [("member-failed", "svc-n2", "web")]
 
 
 @simulated(nodes=3)
