@@ -79,10 +79,10 @@ def command(
     seeds, history = parse_seeds(seeds_text), None if text is None else _read_history(text)
     if sum((turnover, bystander, history is not None)) > 1:
         raise InvalidRequest("--turnover, --bystander and --history exclude each other: use one of them")
-    history_of = turnover_history if turnover else bystander_history if bystander else generate
+    kind = turnover_history if turnover else bystander_history if bystander else None
 
     def trial_of(seed: int) -> HistoryTrial:
-        return HistoryTrial.of(seed, history or history_of(seed), keep_timeline=trace)
+        return HistoryTrial.of(seed, history or generate(seed, kind), keep_timeline=trace)
 
     if jobs is None:
         jobs = core_count() if len(seeds) > 1 else 0

@@ -37,6 +37,9 @@ who has each write, and `durability` has the promises.
 `bystander_episodes` gives trouble to a host that offers nothing. `outages` knows which services are really down,
 `alarms` reads what would page, and `bystanders` has the promises. `drill` ends a history by cutting the power of every
 service's hosts. `lone_restart` has the one case in which the interfaces may disagree.
+`paging_episodes` and `paging_steps` add expectations and maintenance to any history. `expectations` knows who has each
+expectation, and `maintenance` has the promise about planned downtime. `staleness` compares a view with what a member
+offers.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

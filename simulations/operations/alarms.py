@@ -8,6 +8,9 @@ from shoal.simulations.operations.front_ends import HttpReply
 
 _VERDICT = re.compile(r'^shoal_service_down\{datacenter="([^"]*)",service="([^"]*)"\} (\S+)$', re.MULTILINE)
 
+ANY_DATACENTER = ""
+"""In place of a datacenter, the whole cluster. A service that is expected anywhere pages there."""
+
 
 class Service(NamedTuple):
     """A service in one datacenter. Each datacenter pages separately."""
@@ -16,7 +19,7 @@ class Service(NamedTuple):
     datacenter: str
 
     def __str__(self) -> str:
-        return f"{self.name} in {self.datacenter}"
+        return f"{self.name} in {self.datacenter or 'the whole cluster'}"
 
 
 Verdicts = Mapping[Service, bool]

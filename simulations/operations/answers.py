@@ -43,6 +43,8 @@ class Answers:
         if revived := listed & self._deleted:
             yield "catalog/revived", f"{show(revived)} of {owner.name} is listed again after its removal"
         self._deleted |= (before - listed) & owner.removed_at.keys()
+        if owner.may_seem_in_maintenance:  # the remaining rules are about instances that are left out
+            return
         has_excuse = answer.is_partial and self._truth.catalog_limit is not None
         if (dropped := (before - listed) & registered.keys()) and not has_excuse:
             yield "catalog/dropped", f"{show(dropped)} is no longer listed, although {owner.name} is live and has it"

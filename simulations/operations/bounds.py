@@ -102,6 +102,8 @@ STORED_S = 1.5
 """For a node to have such a write on its disk once it has received it. The promise is about a second."""
 STATUS_CACHE_S = 5
 """The other members' reports in a status may be this old."""
+PLANNED_DOWNTIME_S = 3_600
+"""For how long a member that fails in maintenance raises no finding."""
 
 WARNING_SHARE = 0.8
 """Status warns once the catalog is this full."""

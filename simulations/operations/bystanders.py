@@ -15,7 +15,7 @@ from collections import Counter
 from typing import Any
 
 from shoal.simulations.operations import bounds
-from shoal.simulations.operations.alarms import Service, Verdicts
+from shoal.simulations.operations.alarms import ANY_DATACENTER, Service, Verdicts
 from shoal.simulations.operations.answers import Breaches
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.observer import Observer
@@ -80,10 +80,11 @@ class Bystanders:
         if not self._outages.is_settled(node.member):
             return
         for service in self._outages.services:
-            is_down = verdicts.get(service, False)
-            if is_down and not self._outages.may_page(service, since):
-                yield "bystander/paged", f"{source} pages for {service.name}, which runs or was retired"
-            if self._outages.must_page(service, since):
+            # These rules apply in a single datacenter, which is then the whole cluster.
+            is_down = verdicts.get(service) or verdicts.get(Service(service.name, ANY_DATACENTER))
+            if is_down and not self._outages.may_page(node.member, service, since):
+                yield "bystander/paged", f"{source} pages for {service.name}, which runs, was retired or is ignored"
+            if self._outages.must_page(node.member, service, since):
                 self._counts["outages beside a bystander"] += 1
                 if not is_down:
                     yield "bystander/silenced", f"{source} does not page for {service.name}, whose last host has died"

@@ -17,6 +17,7 @@ from typing import Any
 
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.answers import Breaches
+from shoal.simulations.operations.expectations import ANYWHERE, NEVER
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.machine import CHANGING_SERVICE, EXTERNAL_SERVICE
 from shoal.simulations.operations.observer import Observer, Reach
@@ -116,7 +117,7 @@ class Datacenters:
         """An error in the other datacenter would hide such a denial from the promises about the whole cluster."""
         for member, reason in self._find_undeniable(node, view).items():
             results = view.by_datacenter[member.service].named[member.datacenter].values()
-            if member.has_initial_services and frozenset() in results:
+            if member.must_be_served and frozenset() in results:
                 yield "datacenter/denied", f"{member.service} is denied in {member.datacenter}, although {reason}"
 
     def _find_undeniable(self, node: Observer, view: View) -> dict[Member, str]:
@@ -162,11 +163,16 @@ class Datacenters:
         assert node.view is not None
         if (found := node.view.by_datacenter.get(CHANGING_SERVICE)) is None:
             return
+        if not self._ledger.expectations.possible(node.member, CHANGING_SERVICE, asked_at).isdisjoint(
+            (NEVER, ANYWHERE)
+        ):
+            return
         settled_at = asked_at - self._truth.seconds(bounds.RECOVERY)
         in_touch = {node.member} | {
             one for one in node.run.up_to_date if node.run.live_since.get(one, inf) < settled_at
         }
-        failing = {one.datacenter for one in in_touch if one.check == "critical" and one.changed_at < settled_at}
+        in_service = [one for one in in_touch if not one.may_seem_in_maintenance]
+        failing = {one.datacenter for one in in_service if one.check == "critical" and one.changed_at < settled_at}
         critical = {name for one in status["findings"] if one["severity"] == "critical" for name in one["services"]}
         for datacenter in sorted(failing):
             if found.named[datacenter]["DNS"] != frozenset():

@@ -4,10 +4,16 @@ A history can disarm an alarm without any visible effect. For example, a node re
 dismisses that record, and the dismissal later hides a true loss of the same service. Every lookup and every status
 report is right until the service dies, so the drill makes it die.
 
-The drill first ends all network faults and pauses. Every ordinary host has services, so it adds *witnesses*, which have
-none, until two such hosts run. It then cuts the power in two rounds. The first takes half of the hosts, so that nodes
-that have been through the history must page. The second takes the rest, which is often a large loss.
+The drill first ends all network faults, pauses and maintenance. Every ordinary host has services, so it adds
+*witnesses*, which have none, until two such hosts run. It then cuts the power in two rounds. The first takes half of
+the hosts, so that nodes that have been through the history must page. The second takes the rest, which is often a large
+loss.
 
+Only `--never` and `--anywhere` silence anything. A write may have been lost with a disk, so the drill goes by the
+expectations that the nodes list, after checking that the history can have led to them.
+
+    drill/listed     A node lists an expectation that was cleared or replaced, or lacks one that it must have.
+    drill/ignored    A survivor pages although the operator has asked for silence.
     drill/status     A survivor's status has no critical finding that reports the service as down.
     drill/exported   No survivor exports a verdict on the service, or one exports that it is not down.
 """
@@ -18,11 +24,13 @@ from itertools import chain
 import trio
 
 from shoal.simulations.operations import bounds
-from shoal.simulations.operations.alarms import Service, Verdicts, read_paged, read_verdicts
+from shoal.simulations.operations.alarms import ANY_DATACENTER, Service, Verdicts, read_paged, read_verdicts
+from shoal.simulations.operations.expectations import ANYWHERE, NEVER, Expectation, resolve
 from shoal.simulations.operations.history import Operation, Step
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.machine import Machine
 from shoal.simulations.operations.oracle import Oracle
+from shoal.simulations.operations.paging_steps import read_expectations
 from shoal.simulations.operations.truth import Member, State
 
 SURVIVORS_MIN = 2
@@ -51,6 +59,8 @@ class Drill:
         self._machine = machine
         self._take_step = take_step
         self._watch = watch
+        self._listed: list[dict[str, Expectation]] = []
+        """The expectations that each node has listed before the first round."""
 
     async def run(self, add_witness: Callable[[], Awaitable[None]]) -> None:
         """Run both rounds. `add_witness` does nothing if the history has used up the machines."""
@@ -62,6 +72,7 @@ class Drill:
         if not await self._converge():
             self._oracle.counts["drills skipped for lack of one cluster"] += 1
             return
+        await self._read_expectations()
         by_need = sorted(self._truth.running, key=lambda member: bool(member.services))
         victims = [member for member in by_need[SURVIVORS_MIN:] if member.services]
         half = len(victims) // 2
@@ -72,6 +83,8 @@ class Drill:
         await self._take_step(Step(Operation.HEAL))
         if paused := tuple(member.name for member in self._truth.members if member.state is State.PAUSED):
             await self._take_step(Step(Operation.RESUME, paused))
+        if in_maintenance := tuple(member.name for member in self._truth.running if member.is_in_maintenance):
+            await self._take_step(Step(Operation.EXIT_MAINTENANCE, in_maintenance))
 
     async def _converge(self) -> bool:
         """Wait until the running nodes have known each other for a while. Return false if they never do.
@@ -91,31 +104,80 @@ class Drill:
         others = set(self._truth.running) - {member}
         steady_at = self._truth.now - self._truth.seconds(bounds.SPREAD)
         is_steady = all(since <= steady_at for since in run.live_since.values()) and run.partial_at <= steady_at
-        return is_steady and run.live_since.keys() == others and others <= run.up_to_date
+        is_in_service = not member.may_seem_in_maintenance
+        return is_steady and is_in_service and run.live_since.keys() == others and others <= run.up_to_date
 
     async def _poll(self) -> None:
         await self._watch(self._truth.seconds(POLL_INTERVALS), self._truth.seconds(1))
 
-    def _find_services_that_must_page(self, victims: list[Member]) -> list[Service]:
-        """Return the services that have no host left once these have lost power."""
+    async def _read_expectations(self) -> None:
+        for member in self._truth.running:
+            # A history without declarations has nothing to read.
+            possible = self._ledger.expectations.settings_at(member)
+            listed = await read_expectations(self._machine(member.name)) if possible else {}
+            self._listed.append(listed)
+            for pattern in sorted({*possible, *listed}):
+                if (found := listed.get(pattern)) not in possible.get(pattern, [None]):
+                    text = f"the expectation for {pattern} is {found.where if found else 'missing'}"
+                    self._oracle.report(member, [("drill/listed", f"{text}, unlike the latest write")])
+
+    def _expectations_of(self, name: str) -> set[Expectation | None]:
+        """Return what the nodes apply to a service. They may disagree if a partition has only just healed."""
+        settings = [{pattern: [value] for pattern, value in listed.items()} for listed in self._listed]
+        return {expectation for one in settings for expectation in resolve(one, name)}
+
+    def _find_dying_services(self, victims: list[Member]) -> list[Service]:
+        """Return the services that have no host left in a datacenter once these have lost power."""
         outages = self._ledger.outages
         hosts = {service: outages.hosts_of(service) for service in outages.services}
         return [service for service, members in hosts.items() if members and set(members).issubset(victims)]
 
+    def _find_services_that_must_page(self, victims: list[Member]) -> list[Service]:
+        """Return the pages that are due once these hosts have lost power."""
+        remaining = {name for member in self._truth.running if member not in victims for name in member.services}
+        due = set()
+        for service in self._find_dying_services(victims):
+            expectations = self._expectations_of(service.name)
+            if expectations.isdisjoint((NEVER, ANYWHERE)):
+                due.add(service)
+            elif expectations == {ANYWHERE} and service.name not in remaining:
+                due.add(Service(service.name, ANY_DATACENTER))
+        return sorted(due)
+
+    def _find_services_that_must_not_page(self, victims: list[Member]) -> set[Service]:
+        """Return the pages that the operator has declined, for the services that die with these hosts."""
+        usable = {name for member in self._truth.running if member not in victims for name in member.usable_services}
+        declined = set()
+        for service in self._find_dying_services(victims):
+            expectations = self._expectations_of(service.name)
+            if expectations <= {NEVER, ANYWHERE}:
+                declined.add(service)
+                if expectations == {NEVER} or service.name in usable:
+                    declined.add(Service(service.name, ANY_DATACENTER))
+        return declined
+
     async def _cut_power(self, victims: list[Member]) -> None:
         truth = self._truth
         services = self._find_services_that_must_page(victims)
+        declined = self._find_services_that_must_not_page(victims)
         await self._take_step(Step(Operation.LOSE, tuple(member.name for member in victims)))
         deadline = truth.now + bounds.page_s(truth.timeouts)
         # A page ends when its hosts are reaped. With a short `reap_after`, the doubt of a large loss can outlast that.
         reaped_at = truth.now + truth.timeouts.reap_after_s
         was_due = deadline < reaped_at
         silences: dict[Service, list[Silence]] = {service: [] for service in services}
-        while silences and truth.now <= min(deadline, reaped_at):
+        is_checked = not declined
+        while (silences or not is_checked) and truth.now <= min(deadline, reaped_at):
             await self._poll()
             if self._are_verdicts_final(victims) or truth.now > deadline:
-                silences = await self._find_silent_services(list(silences))
+                critical = await self._ask_status()
+                exported = {member: await read_verdicts(self._machine(member.name)) for member in truth.running}
+                silences = _find_silent_services(list(silences), critical, exported)
+                self._check_declined(declined, critical, exported)
+                is_checked = True
                 was_due |= truth.now < reaped_at
+        if declined and is_checked:
+            self._oracle.counts["declined pages in drills"] += len(declined)
         if silences and not was_due:
             self._oracle.counts["services of drills reaped while in doubt"] += len(silences)
             return
@@ -129,11 +191,14 @@ class Drill:
         polled_at = self._truth.now - self._truth.seconds(POLL_INTERVALS)
         return all(run.partial_at < polled_at and run.live_since.keys().isdisjoint(victims) for run in runs)
 
-    async def _find_silent_services(self, services: list[Service]) -> dict[Service, list[Silence]]:
-        critical = await self._ask_status()
-        exported = {member: await read_verdicts(self._machine(member.name)) for member in self._truth.running}
-        found = {service: list(_find_silences(service, critical, exported)) for service in services}
-        return {service: silences for service, silences in found.items() if silences}
+    def _check_declined(
+        self, declined: set[Service], critical: dict[Member, set[Service]], exported: dict[Member, Verdicts]
+    ) -> None:
+        for service in sorted(declined):
+            for member, paged in critical.items():
+                if service in paged or exported[member].get(service):
+                    text = f"the node pages for {service}, although the operator has asked for silence"
+                    self._oracle.report(member, [("drill/ignored", text)])
 
     async def _ask_status(self) -> dict[Member, set[Service]]:
         """Return the services for which each survivor's status is critical."""
@@ -141,12 +206,25 @@ class Drill:
 
         async def ask(member: Member) -> None:
             machine = self._machine(member.name)
-            critical[member] = await read_paged(machine, await machine.status())
+            paged = await read_paged(machine, await machine.status())
+            critical[member] = set(map(self._widen_if_anywhere, paged))
 
         async with trio.open_nursery() as nursery:
             for member in critical:
                 nursery.start_soon(ask, member)
         return critical
+
+    def _widen_if_anywhere(self, service: Service) -> Service:
+        """The list of services shows an outage of the whole cluster under the datacenters that offer the service."""
+        is_anywhere = ANYWHERE in self._expectations_of(service.name)
+        return Service(service.name, ANY_DATACENTER) if is_anywhere else service
+
+
+def _find_silent_services(
+    services: list[Service], critical: dict[Member, set[Service]], exported: dict[Member, Verdicts]
+) -> dict[Service, list[Silence]]:
+    found = {service: list(_find_silences(service, critical, exported)) for service in services}
+    return {service: silences for service, silences in found.items() if silences}
 
 
 def _find_silences(

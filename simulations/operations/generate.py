@@ -1,6 +1,6 @@
 """Random histories, and smaller variants of a history for the shrinker."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
 from typing import Any
@@ -16,6 +16,7 @@ from shoal.simulations.operations.history import (
     MACHINE_LISTS,
     NAMELESS,
     NODES_MAX,
+    PAGING_OPERATIONS,
     RELAY_OPERATIONS,
     SITE_OPERATIONS,
     TURNOVER_OPERATIONS,
@@ -24,6 +25,7 @@ from shoal.simulations.operations.history import (
     Operation,
     Step,
 )
+from shoal.simulations.operations.paging_episodes import add_paging_steps
 from shoal.simulations.operations.relay_episodes import relay_history
 from shoal.simulations.operations.site_episodes import site_history
 from shoal.simulations.operations.turnover_episodes import turnover_history
@@ -84,12 +86,14 @@ _SCRIPTED = (
     *SITE_OPERATIONS,
     *TURNOVER_OPERATIONS,
     *BYSTANDER_OPERATIONS,
+    *PAGING_OPERATIONS,
 )
 
 
-def generate(seed: int) -> History:
-    """Return a seed's history, which ends with a drill."""
-    return replace(_generate_steps(seed), has_drill=True)
+def generate(seed: int, kind: Callable[[int], History] | None = None) -> History:
+    """Return a seed's history, which ends with a drill. Unless `kind` is given, the seed chooses that too."""
+    history = (kind or _generate_steps)(seed)
+    return replace(add_paging_steps(history, seed), has_drill=True)
 
 
 def _generate_steps(seed: int) -> History:

@@ -119,6 +119,12 @@ class Operation(StrEnum):
     DEREGISTER_ALL = "deregister-all"
     CLOCK_AHEAD = "clock-ahead"
     CLOCK_BEHIND = "clock-behind"
+    EXPECT = "expect"
+    EXPECT_ANYWHERE = "expect-anywhere"
+    EXPECT_NEVER = "expect-never"
+    CLEAR_EXPECTATION = "clear-expectation"
+    ENTER_MAINTENANCE = "enter-maintenance"
+    EXIT_MAINTENANCE = "exit-maintenance"
     WAIT = "wait"
 
 
@@ -135,6 +141,8 @@ CUTS = (Operation.CUT, Operation.CUT_DC, Operation.SLOW_DC)
 WRITES = (Operation.PUT_ENTRY, Operation.DELETE_ENTRY)
 """These go through the first machine, to an external entry in the datacenter of the last."""
 CLOCK_CHANGES = (Operation.CLOCK_AHEAD, Operation.CLOCK_BEHIND)
+DECLARATIONS = (Operation.EXPECT, Operation.EXPECT_ANYWHERE, Operation.EXPECT_NEVER, Operation.CLEAR_EXPECTATION)
+"""These name a service before their machines."""
 AMOUNTS_MAX = {
     Operation.DEPLOY: 200,  # instances on each machine
     Operation.DEPLOY_LARGE: 200,
@@ -179,6 +187,8 @@ TURNOVER_OPERATIONS = (
 """The same for those of `turnover_episodes`."""
 BYSTANDER_OPERATIONS = (Operation.DEREGISTER_ALL, *CLOCK_CHANGES)
 """The same for those of `bystander_episodes`."""
+PAGING_OPERATIONS = (*DECLARATIONS, Operation.ENTER_MAINTENANCE, Operation.EXIT_MAINTENANCE)
+"""The same for those that `paging_episodes` adds to a history of any kind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,11 +199,14 @@ class Step:
     names: tuple[str, ...] = ()
     seconds: float = 0.0
     amount: int = 0
+    service: str = ""
+    """A name, or a prefix that ends in `*`."""
 
     def __str__(self) -> str:
         if self.operation is Operation.WAIT:
             return f"wait {self.seconds:g}"
-        head = f"{self.operation} {self.amount}" if self.amount else self.operation
+        argument = self.amount or self.service
+        head = f"{self.operation} {argument}" if argument else self.operation
         return " ".join((head, *self.names))
 
     @classmethod
@@ -211,11 +224,14 @@ class Step:
         amount = 0
         if operation in AMOUNTS_MAX:
             amount = _parse_number(word, names.pop(0) if names else "", AMOUNTS_MAX[operation])
+        service = ""
+        if operation in DECLARATIONS:
+            service = _parse_service(operation, names.pop(0) if names else "")
         if operation in NAMELESS and names:
             raise InvalidRequest(f"{operation} takes no machines")
         lacks_names = not names and operation not in (*NAMELESS, Operation.HEAL)
         if lacks_names or not (MACHINE_NAMES | _RANKS).issuperset(names):
-            example = cls(operation, ("n1", "n2"), amount=amount)
+            example = cls(operation, ("n1", "n2"), amount=amount, service=service)
             raise InvalidRequest(
                 f"{operation} takes machines from n1 to n{NODES_MAX}, or from r1 to r{NODES_MAX}, as in `{example}`"
             )
@@ -224,7 +240,7 @@ class Step:
             raise InvalidRequest(
                 f"{operation} takes both ends of a link, as in `{example}`: use `split n1` to unplug a machine"
             )
-        return cls(operation, tuple(dict.fromkeys(names)), amount=amount)
+        return cls(operation, tuple(dict.fromkeys(names)), amount=amount, service=service)
 
 
 @dataclass(frozen=True, slots=True)
@@ -361,6 +377,14 @@ def _parse_option(text: str) -> tuple[str, Any]:
         raise InvalidRequest(f"unknown option {text!r}: use one of {known}")
     most = _NUMBERS_MAX.get(word, TIMEOUT_MAX_S)
     return _NUMBERS[word], _parse_number(word, value, most)
+
+
+def _parse_service(operation: Operation, text: str) -> str:
+    if not re.fullmatch(r"[a-z][a-z0-9-]*\*?", text) or text in MACHINE_NAMES | _RANKS:
+        raise InvalidRequest(f"{operation} takes a service and then machines, as in `{operation} web n1`")
+    if text.endswith("*") and operation not in (Operation.EXPECT_NEVER, Operation.CLEAR_EXPECTATION):
+        raise InvalidRequest(f"{operation} takes no prefix: name a service, or use {Operation.EXPECT_NEVER}")
+    return text
 
 
 def _parse_number(word: str, text: str, most: int) -> int:

@@ -68,7 +68,7 @@ class Lateness:
 
     def _allowance(self, node: Observer, owner: Member, lag: Lag) -> Allowance | None:
         may_be_full = lag.changed_at <= node.run.full_at + self._truth.seconds(bounds.RECOVERY)
-        if may_be_full or owner not in node.run.up_to_date:
+        if may_be_full or owner.may_seem_in_maintenance or owner not in node.run.up_to_date:
             return None
         return self._allowances.of(owner, node.member, lag.changed_at)
 
@@ -95,6 +95,8 @@ def is_behind(node: Observer) -> bool:
 
 
 def _find_lags(view: View, owner: Member) -> list[Lag]:
+    if owner.may_seem_in_maintenance:  # its lookups do not show its changes
+        return []
     lags = (_find_instance_lag(view.answers[DEPLOYED_SERVICE], owner), _find_check_lag(view, owner))
     return [lag for lag in lags if lag is not None]
 

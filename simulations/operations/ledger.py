@@ -6,6 +6,7 @@ from math import inf
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.conditions import ConditionsLog
 from shoal.simulations.operations.copies import Copies
+from shoal.simulations.operations.expectations import Expectations
 from shoal.simulations.operations.losses import Losses
 from shoal.simulations.operations.observer import Observer, Run
 from shoal.simulations.operations.outages import Outages
@@ -22,7 +23,8 @@ class Ledger:
         self.losses: dict[Member, Losses] = {}
         self.conditions = ConditionsLog(truth, self.nodes)
         self.copies = Copies(truth, self.conditions)
-        self.outages = Outages(truth)
+        self.expectations = Expectations(truth)
+        self.outages = Outages(truth, self.expectations)
         self._before_step: dict[Member, tuple[Run, set[Member], set[Member]]] = {}
         """Each node's process, the members that it listed as live, and those of them that it had no doubt about."""
 
@@ -59,6 +61,7 @@ class Ledger:
         self.conditions.record()
         for member in views:
             self.copies.deliver(self.nodes[member])
+            self.expectations.deliver(self.nodes[member])
 
     # --- steps ----------------------------------------------------------------------------------
 
@@ -104,6 +107,7 @@ class Ledger:
             self.truth.members.remove(member)
             self.truth.members.append(member)
         self.nodes[member].adopt(stored)
+        self.expectations.on_data_loss(member)
         self._before_step.pop(member, None)
 
     def on_start(self, member: Member, seeds: frozenset[str]) -> None:
@@ -141,6 +145,7 @@ class Ledger:
         self._allow_left(member)
         member.has_left = True
         self.nodes[member].on_leave()
+        self.expectations.on_data_loss(member)
         del self.losses[member]
 
     def on_crash(self, member: Member, state: State) -> None:
@@ -149,6 +154,14 @@ class Ledger:
             member.crash_count += 1
             self.nodes[member].on_crash()
         member.state = state
+
+    def on_maintenance(self, member: Member, *, is_enabled: bool) -> None:
+        """Record that a member's maintenance starts or ends."""
+        member.is_in_maintenance = is_enabled
+        member.may_seem_in_maintenance = True
+        member.maintenance_changed_at = self.truth.now
+        for node in self.nodes.values():
+            node.saw_maintenance_at.pop(member, None)
 
     def on_force_leave(self, issuer: Member, member: Member) -> None:
         """Record a force-leave that the issuer has accepted."""

@@ -105,6 +105,8 @@ class Observer:
         """The members that were live when it left, until it has rejoined or stopped doubting."""
         self.reaped_at: dict[Member, float] = {}
         """Since when it has neither listed nor missed each former member."""
+        self.saw_maintenance_at: dict[Member, float] = {}
+        """When it first showed the present maintenance of each member."""
         self.has_had_peer = False
         self.was_in_cluster = False
         self.failure_counts: Counter[str] = Counter()
@@ -334,6 +336,7 @@ class Observer:
         contacts = self.member.contacts
         self.known = {member: at for member, at in self.known.items() if at <= durable_at}
         self.member.contacts = {member: contact for member, contact in contacts.items() if contact[1] <= durable_at}
+        self.saw_maintenance_at = {member: at for member, at in self.saw_maintenance_at.items() if at <= durable_at}
         self.has_had_peer &= bool(self.member.contacts)
 
     def as_stored(self, member: Member) -> "Observer":
@@ -347,6 +350,7 @@ class Observer:
         """Go back to what an earlier copy of its disk knew. Any verdict that it could have had stays allowed."""
         self.view = None
         self.known = dict(stored.known)
+        self.saw_maintenance_at.clear()
         self.may_fail |= stored.may_fail
         self.may_see_left |= stored.may_see_left
         self.left_behind = set(stored.left_behind)
@@ -358,6 +362,7 @@ class Observer:
         """Forget the cluster."""
         self.left_behind |= self.run.live_since.keys()
         self.known.clear()
+        self.saw_maintenance_at.clear()
         self.member.contacts.clear()
         self.member.has_joined = self.has_had_peer = False
         self.view = None

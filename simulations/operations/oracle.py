@@ -22,6 +22,7 @@ A violation is named after its promise, and the way in which that was broken:
     returning    A returning member's instances count only once they are current.
     external     An external entry outlives its hosts, and what was removed stays removed. See `durability`.
     bystander    The troubles of a host that offers nothing change no other host's answers. See `bystanders`.
+    maintenance  A host that is down in maintenance raises no finding for an hour. See `maintenance`.
     drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
     true-status  Status is healthy only when the cluster is, and always when it is.
 """
@@ -33,18 +34,21 @@ from math import inf
 from typing import Any
 
 from shoal.simulations.operations import bounds
-from shoal.simulations.operations.alarms import Service, Verdicts
+from shoal.simulations.operations.alarms import ANY_DATACENTER, Service, Verdicts
 from shoal.simulations.operations.allowance import Allowances
-from shoal.simulations.operations.answers import Answers, Breaches, show
+from shoal.simulations.operations.answers import Answers, Breaches
 from shoal.simulations.operations.bystanders import Bystanders
 from shoal.simulations.operations.datacenters import Datacenters
 from shoal.simulations.operations.durability import Durability
 from shoal.simulations.operations.entries import Entry
+from shoal.simulations.operations.expectations import NEVER
 from shoal.simulations.operations.lateness import Lateness, is_behind
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.lone_restart import excuse_lone_restart
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
+from shoal.simulations.operations.maintenance import Maintenance
 from shoal.simulations.operations.observer import Observer
+from shoal.simulations.operations.staleness import find_stale, find_stale_instances
 from shoal.simulations.operations.truth import Member
 from shoal.simulations.operations.view import LIVE, Answer, Lookup, View, show_lookup
 from shoal.simulations.result import Violation
@@ -73,6 +77,7 @@ class Oracle:
         self._durability = Durability(ledger, self.counts)
         self._allowances = Allowances(ledger.truth, ledger.conditions)
         self._bystanders = Bystanders(ledger, self.counts)
+        self._maintenance = Maintenance(ledger, self.counts)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
         """Record violations at a node."""
@@ -116,6 +121,8 @@ class Oracle:
                 node.run.partial_at = self._truth.now
             else:
                 node.run.complete_at = self._truth.now
+            self._maintenance.record(node, view)
+        self._maintenance.expire()
 
     def _is_overdue(self, deadline: float) -> bool:
         """Return whether something that is still wrong should have come right by now."""
@@ -149,7 +156,7 @@ class Oracle:
 
     def _lacking_services_give_errors(self, node: Observer, view: View) -> Breaches:
         denying = view.denying(node.member.service) or view.denying(SHARED_SERVICE)
-        if denying and node.member.has_initial_services:
+        if denying and node.member.must_be_served:
             yield "lacking/own", f"{_join(denying)} deny the node's own instance"
         for member, denial in self._denials(node, view):
             if (since := node.run.live_since.get(member)) is not None:
@@ -205,7 +212,7 @@ class Oracle:
         run = node.run
         if member in run.live_since:
             news_at = max(member.changed_at, run.live_since[member], run.reachable_since.get(member, 0))
-            is_stale = _find_stale(view, member) or _find_stale_instances(view, member)
+            is_stale = find_stale(view, member) or find_stale_instances(view, member)
             has_all_facts = run.complete_at > self._after(news_at, bounds.SPREAD) and not is_stale
             has_unclear_path = member in node.paths.connected - node.paths.reachable
             if has_all_facts and not has_unclear_path:
@@ -215,7 +222,7 @@ class Oracle:
     def _seeds_do_not_hold_a_node_up(self, node: Observer, view: View) -> Breaches:
         member, run = node.member, node.run
         bound_s = bounds.NEW_NODE_S if run.is_new else bounds.RESTARTED_NODE_S
-        lacks_own_service = member.has_initial_services and not view.serves(member.service)
+        lacks_own_service = member.must_be_served and not view.serves(member.service)
         if lacks_own_service and self._is_overdue(member.started_at + bound_s):
             yield "seeds/own", f"the node does not serve its own service {bound_s} s after its start"
         is_alone = run.is_new and not node.has_had_peer and not node.paths.connected
@@ -286,7 +293,7 @@ class Oracle:
         for member in (node.member, *node.run.live_since):
             own_deadline = member.started_at + bounds.RESTARTED_NODE_S
             deadline = own_deadline if member is node.member else self._must_have_change_by(node, member)
-            if (stale := _find_stale_instances(view, member)) and self._is_overdue(deadline):
+            if (stale := find_stale_instances(view, member)) and self._is_overdue(deadline):
                 yield "changes/deploy", f"{stale}; {member.name} last started or changed at {member.changed_at:.1f} s"
 
     def _admits_overflow(self, node: Observer, view: View) -> bool:
@@ -394,8 +401,9 @@ class Oracle:
             run.up_to_date.clear()
             return
         for member in (node.member, *(one for one in run.live_since if one in node.paths.connected)):
-            if not (stale := _find_stale(view, member)):
-                if not _find_stale_instances(view, member):
+            if not (stale := find_stale(view, member)):
+                # A node that lacks all the facts of a member in maintenance has the right lookups too.
+                if not find_stale_instances(view, member) and not member.is_in_maintenance:
                     run.up_to_date.add(member)
                 continue
             own_deadline = member.changed_at + bounds.RESTARTED_NODE_S
@@ -450,6 +458,7 @@ class Oracle:
         self.report(member, self._status_is_true(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._datacenters.check_status(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._lateness.check_status(self._ledger.nodes[member], status, asked_at))
+        self.report(member, self._maintenance.check_status(self._ledger.nodes[member], status, asked_at))
 
     def check_findings(self, member: Member, status: Any, paged: set[Service], asked_at: float) -> None:
         """Check what a status report pages for. Unlike in `check_status`, the view may have changed meanwhile."""
@@ -464,7 +473,9 @@ class Oracle:
         if +Counter(status["members"]) != Counter(member.status for member in node.view.members.values()):
             yield "one-story/status", f"status counts {status['members']}, unlike the member list"
         is_quiet = asked_at > self._after(self._truth.stepped_at, bounds.RECOVERY)
-        problem = _find_shown_problem(node, node.view) or (self._find_hidden_problem(node) if is_quiet else "")
+        problem = _find_shown_problem(node, node.view) or (
+            self._find_hidden_problem(node, asked_at) if is_quiet else ""
+        )
         if status["verdict"] == "healthy" and problem:
             yield "true-status/healthy", f"status is healthy, although {problem}"
         is_nearly_full = node.catalog_use()[0] >= bounds.WARNING_SHARE
@@ -472,19 +483,20 @@ class Oracle:
             yield "catalog/unwarned", "status does not warn that the catalog is nearly full"
         if is_quiet and not problem and self._has_converged(node, asked_at):
             for finding in status["findings"]:
-                if not self._is_true_finding(node, finding):
+                if not self._is_true_finding(node, finding, asked_at):
                     yield "true-status/unhealthy", f"nothing is wrong, but status says: {finding['summary']}"
 
-    def _find_hidden_problem(self, node: Observer) -> str:
+    def _find_hidden_problem(self, node: Observer, asked_at: float) -> str:
         unannounced = [member for member in node.run.live_since if member.announced_until == -inf]
-        # The end of an ephemeral member raises no finding, either before or after its verdict.
-        live = [member for member in unannounced if not member.is_ephemeral or member in node.paths.connected]
+        live = [member for member in unannounced if not _may_end_quietly(member) or member in node.paths.connected]
         if absent := set(live) - node.paths.connected:
             return f"{_names(absent)} is down or unreachable"
         for one, other in combinations((node.member, *live), 2):
             if not self._truth.has_both(one, other):
                 return f"the link between {one.name} and {other.name} is blocked"
-        if node.member.check == "critical":
+        possible = self._ledger.expectations.possible(node.member, CHANGING_SERVICE, asked_at)
+        may_be_ignored = NEVER in possible or node.member.may_seem_in_maintenance
+        if node.member.check == "critical" and not may_be_ignored:
             return f"the check of {CHANGING_SERVICE} is critical"
         return ""
 
@@ -501,11 +513,22 @@ class Oracle:
             for one in (node, *self._ledger.peers_of(node))
         )
 
-    def _is_true_finding(self, node: Observer, finding: Any) -> bool:
+    def _may_lack_expected(self, node: Observer, name: str, asked_at: float) -> bool:
+        """Return whether a service may be expected in a place where the node has no usable instance of it."""
+        members = [one for one in (node.member, *node.paths.connected) if not one.may_seem_in_maintenance]
+        served = {member.datacenter for member in members if name in member.usable_services}
+        if served:
+            served.add(ANY_DATACENTER)
+        required = self._ledger.expectations.may_be_required(node.member, name, asked_at)
+        return any(service.datacenter not in served for service in required)
+
+    def _is_true_finding(self, node: Observer, finding: Any, asked_at: float) -> bool:
         members = self._truth.members
         match finding["kind"]:
             case "clock-skew":
                 return self._is_skewed
+            case "service-down" if any(self._may_lack_expected(node, name, asked_at) for name in finding["services"]):
+                return True
             case "service-down" | "service-degraded":
                 return any(member.check == "critical" or member.instances[DEPLOYED_SERVICE] for member in members)
             case "service-lost" | "datacenter-down":  # `bystanders` says which of these are true
@@ -523,26 +546,9 @@ class Oracle:
         return False
 
 
-def _find_stale(view: View, member: Member) -> str:
-    """Describe how a view differs from what a listed member has registered, if it does."""
-    if (tag := view.members[member.id].tag) != member.tag:
-        return f"the tag of {member.name} is {tag!r} instead of {member.tag!r}"
-    expected = dict.fromkeys((SHARED_SERVICE, member.service), member.has_initial_services)
-    expected[CHANGING_SERVICE] = member.check == "passing"
-    for service, is_passing in expected.items():
-        found = view.lookups[service]["DNS"]
-        if (member.host in (found or ())) != is_passing:
-            return f"{service} has {show_lookup(found)}, and should {'include' if is_passing else 'lack'} {member.host}"
-    return ""
-
-
-def _find_stale_instances(view: View, member: Member) -> str:
-    """Describe how a view differs from what a listed member has deployed, if it does."""
-    listed = view.answers[DEPLOYED_SERVICE].of(member.id) if view.answers else frozenset()
-    registered = member.instances[DEPLOYED_SERVICE].keys()
-    if lacking := registered - listed:
-        return f"{DEPLOYED_SERVICE} lacks {show(lacking)}"
-    return f"{DEPLOYED_SERVICE} still has {show(surplus)}" if (surplus := listed - registered) else ""
+def _may_end_quietly(member: Member) -> bool:
+    """Return whether the end of a member may raise no finding, either before or after its verdict."""
+    return member.is_ephemeral or member.may_seem_in_maintenance
 
 
 def _find_shown_problem(node: Observer, view: View) -> str:
@@ -550,8 +556,8 @@ def _find_shown_problem(node: Observer, view: View) -> str:
         return "the view is partial"
     if not view.is_ready:
         return "/readyz fails"
-    ephemeral = {member.id for member in node.others if member.is_ephemeral}
-    failed = [one.name for id, one in view.members.items() if one.status == "failed" and id not in ephemeral]
+    excused = {member.id for member in node.others if _may_end_quietly(member)}
+    failed = [one.name for id, one in view.members.items() if one.status == "failed" and id not in excused]
     return f"{_join(failed)} has failed" if failed else ""
 
 

@@ -14,7 +14,8 @@ from math import inf
 
 from shoal.simulations.operations import bounds
 from shoal.simulations.operations.alarms import Service
-from shoal.simulations.operations.history import Operation, Step
+from shoal.simulations.operations.expectations import NEVER, Expectations
+from shoal.simulations.operations.history import PAGING_OPERATIONS, Operation, Step
 from shoal.simulations.operations.truth import Member, State, Truth
 
 KEEPERS_MIN = 2
@@ -31,6 +32,7 @@ _ORDERLY_OPERATIONS = (
     Operation.LOSE,
     Operation.PRUNE,
     Operation.HEAL,
+    *PAGING_OPERATIONS,
 )
 """What may happen to the hosts that are no bystanders."""
 _BYSTANDER_OPERATIONS = (
@@ -69,9 +71,10 @@ class Outages:
         is_orderly: Whether the history has been orderly so far. The other answers mean nothing once it is not.
     """
 
-    def __init__(self, truth: Truth) -> None:
+    def __init__(self, truth: Truth, expectations: Expectations) -> None:
         self.is_orderly = True
         self._truth = truth
+        self._expectations = expectations
         self._offers: list[Offer] = []
         self._open: dict[tuple[Member, Service], Offer] = {}
         self._ended_at: dict[Member, float] = {}
@@ -162,25 +165,31 @@ class Outages:
     def must_list(self, service: Service) -> list[Member]:
         """Return the members whose instances of a service every settled host has by now."""
         spread_at = self._truth.now - self._spread_s
-        return [one.member for one in self._open.values() if one.service == service and one.began_at <= spread_at]
+        hosts = [one.member for one in self._open.values() if one.service == service and one.began_at <= spread_at]
+        return [member for member in hosts if not member.may_seem_in_maintenance]
 
     def may_list(self, service: Service) -> list[Member]:
         """Return the members whose instances of a service a lookup may return."""
         now = self._truth.now
         return [offer.member for offer in self._offers_of(service) if now <= self._listed_until(offer)]
 
-    def may_page(self, service: Service, since: float) -> bool:
-        """Return whether a service may have counted as down at any time from `since` until now."""
-        offers = self._offers_of(service)
-        if any(offer.began_at + self._spread_s <= since and offer.ended_at == inf for offer in offers):
+    def may_page(self, node: Member, service: Service, since: float) -> bool:
+        """Return whether a node may have counted a service as down at any time from `since` until now."""
+        if self._expectations.possible(node, service.name, since) == {NEVER}:
             return False
+        offers = self._offers_of(service)
+        steady = [offer for offer in offers if offer.began_at + self._spread_s <= since and offer.ended_at == inf]
+        if any(not offer.member.may_seem_in_maintenance for offer in steady):
+            return False
+        if self._expectations.may_be_required(node, service.name, since):
+            return True
         # An instance is critical for a moment after its registration, until its check has passed.
         is_starting = any(since < offer.began_at + self._spread_s for offer in offers)
         dead = [offer.member for offer in offers if self._may_have_died(offer)]
         return is_starting or any(since <= self.forgotten_from(member) for member in dead)
 
-    def must_page(self, service: Service, since: float) -> bool:
-        """Return whether a service has had to count as down all the time from `since` until now."""
+    def must_page(self, node: Member, service: Service, since: float) -> bool:
+        """Return whether a node has had to count a service as down all the time from `since` until now."""
         timeouts = self._truth.timeouts
         offers = self._offers_of(service)
         if not offers:
@@ -189,11 +198,22 @@ class Outages:
         was_known = last.began_at + self._spread_s <= last.ended_at
         if not last.has_died or not was_known or last.member in self._removals:
             return False
+        if self._may_be_silenced(node, last, since):
+            return False
         # The outage may be attributed to any dead host that was still listed, and then ends when that one is reaped.
         deaths = [offer for offer in offers if self._may_have_died(offer)]
         first_at = min(one.ended_at for one in deaths if self.forgotten_from(one.member) > last.ended_at)
         is_due = since >= last.ended_at + bounds.page_s(timeouts)
         return is_due and self._truth.now < first_at + timeouts.reap_after_s
+
+    def _may_be_silenced(self, node: Member, last: Offer, since: float) -> bool:
+        """Return whether the operator may have asked for silence about the death of a service's last host."""
+        name = last.service.name
+        if last.member.may_seem_in_maintenance or NEVER in self._expectations.possible(node, name, since):
+            return True
+        # Only an ephemeral host leaves a loss, which can be retired. The instances of any other host stay listed.
+        keepers = filter(self.is_settled, self._truth.members)
+        return last.member.is_ephemeral and self._expectations.may_have_retired(keepers, name, last.ended_at)
 
     def _offers_of(self, service: Service) -> list[Offer]:
         return [offer for offer in self._offers if offer.service == service]

@@ -19,7 +19,15 @@ from shoal.simulations.operations.drill import Drill
 from shoal.simulations.operations.entries import Entry
 from shoal.simulations.operations.entry_reads import watch_entry
 from shoal.simulations.operations.front_ends import HttpReply
-from shoal.simulations.operations.history import NODES_MAX, SHARED_SEED_COUNT, WRITES, History, Operation, Step
+from shoal.simulations.operations.history import (
+    DECLARATIONS,
+    NODES_MAX,
+    SHARED_SEED_COUNT,
+    WRITES,
+    History,
+    Operation,
+    Step,
+)
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.link_steps import change_links
 from shoal.simulations.operations.links import Links
@@ -34,6 +42,7 @@ from shoal.simulations.operations.machine import (
     Seed,
 )
 from shoal.simulations.operations.oracle import Oracle
+from shoal.simulations.operations.paging_steps import Paging
 from shoal.simulations.operations.ranks import rank
 from shoal.simulations.operations.truth import Member, State, Truth
 from shoal.simulations.operations.turnover_steps import Turnover
@@ -144,6 +153,9 @@ class Runner:
         self._clocks_set_back: set[str] = set()
         self.oracle = Oracle(self._ledger, is_skewed=history.has_wrong_clocks)
         self._turnover = Turnover(self._ledger, self.oracle, self._simulated_machine, self._advance)
+        self._paging = Paging(
+            self._ledger, self.oracle, self._simulated_machine, self._change, has_wrong_clocks=history.has_wrong_clocks
+        )
         self.timeline: list[Moment] = []
 
     @property
@@ -347,6 +359,9 @@ class Runner:
             Operation.ROLL: (partial(self._deploys.roll, times=step.amount),),
             Operation.CHATTER: (partial(self._chatter.start, check_count=step.amount, nursery=self._watchers),),
             Operation.HUSH: (self._chatter.hush,),
+            Operation.ENTER_MAINTENANCE: (partial(self._paging.set_maintenance, is_enabled=True),),
+            Operation.EXIT_MAINTENANCE: (partial(self._paging.set_maintenance, is_enabled=False),),
+            **dict.fromkeys(DECLARATIONS, (partial(self._paging.declare, step=step),)),
         }
         if operation in actions:
             for action in actions[operation]:
@@ -362,6 +377,7 @@ class Runner:
         elif operation is Operation.SKIP_DAYS:
             assert isinstance(self._site, SimulatedSite)
             self._site.skip_time(step.amount * DAY_S)
+            truth.clock_jumped_at = truth.now
         elif operation is Operation.ROTATE_KEY:
             for member in members:
                 await self._rotate_key(member)
@@ -501,6 +517,7 @@ class Runner:
         self._simulated_machine(member.name).shift_clock(hours * HOUR_S)
         if hours < 0:
             self._clocks_set_back.add(member.name)
+        self._truth.clock_jumped_at = self._truth.now
 
     async def _add_sidecar(self, member: Member) -> None:
         self._machines[member.name].add_sidecar()

@@ -56,6 +56,10 @@ class Member:
     check_changed_at: float = 0.0
     chatty_check_count: int = 0
     """How many checks with a changing output it has registered."""
+    is_in_maintenance: bool = False
+    may_seem_in_maintenance: bool = False
+    """Whether it is in maintenance, or some node may not know yet that this has ended."""
+    maintenance_changed_at: float = -inf
     tag: str = ""
     changed_at: float = 0.0
     """When it last started, or changed a service, a check or a tag."""
@@ -89,9 +93,21 @@ class Member:
             names.append(DEPLOYED_SERVICE)
         return names
 
+    @property
+    def usable_services(self) -> list[str]:
+        """The names of the services of which it has a passing instance."""
+        if self.is_in_maintenance:
+            return []
+        return [name for name in self.services if name != CHANGING_SERVICE or self.check == "passing"]
+
+    @property
+    def must_be_served(self) -> bool:
+        """Whether a node that knows it has no reason to leave its initial services out of a lookup."""
+        return self.has_initial_services and not self.may_seem_in_maintenance
+
     def denied_by(self, view: View) -> list[str]:
         """Return the front ends that say that its own service has no instance, although it offers one."""
-        return view.denying(self.service) if self.has_initial_services else []
+        return view.denying(self.service) if self.must_be_served else []
 
     @property
     def has_process(self) -> bool:
@@ -126,6 +142,8 @@ class Truth:
         self.catalog_limit = catalog_limit
         self.lossy_at = -inf
         """When packets were last being lost at random."""
+        self.clock_jumped_at = -inf
+        """When a wall clock was last set."""
         self.timeouts = timeouts
         self.members: list[Member] = []
         self.now = 0.0

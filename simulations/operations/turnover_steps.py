@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from itertools import count
+from math import inf
 from pathlib import Path
 
 from shoal.simulations.operations.copies import Holdings
@@ -111,4 +112,7 @@ class Turnover:
 
 def _has_own_changes(member: Member) -> bool:
     has_deployed = bool(member.instances[DEPLOYED_SERVICE] or member.removed_at)
-    return bool(has_deployed or member.tag or member.check_changed_at or member.chatty_check_count)
+    has_had_maintenance = member.maintenance_changed_at > -inf
+    return has_had_maintenance or bool(
+        has_deployed or member.tag or member.check_changed_at or member.chatty_check_count
+    )

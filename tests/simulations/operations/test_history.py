@@ -4,8 +4,16 @@ import pytest
 
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.bounds import PROFILES
-from shoal.simulations.operations.generate import LONG_UPTIME_S, NIGHT_S, SHRINK_PASSES, generate, plainer_cluster
+from shoal.simulations.operations.generate import (
+    LONG_UPTIME_S,
+    NIGHT_S,
+    SHRINK_PASSES,
+    generate,
+    generate_small,
+    plainer_cluster,
+)
 from shoal.simulations.operations.history import History, Operation
+from shoal.simulations.operations.paging_episodes import add_paging_steps
 
 HISTORIES = [generate(seed) for seed in range(1, 101)]
 
@@ -61,6 +69,20 @@ def test_machine_keeps_its_role_when_the_shrinker_renumbers_it():
 
 def test_every_generated_history_ends_with_a_drill():
     assert all(history.has_drill for history in HISTORIES)
+
+
+def test_expectations_and_maintenance_leave_the_other_steps_in_their_order():
+    for seed in range(1, 31):
+        history = generate_small(seed)
+        mixed = iter(add_paging_steps(history, seed).steps)
+        assert all(step in mixed for step in history.steps)
+
+
+@pytest.mark.parametrize("option", ["in_dc2", "has_wrong_clocks", "bystanders", "entries"])
+@pytest.mark.parametrize("operation", [Operation.EXPECT, Operation.ENTER_MAINTENANCE])
+def test_a_hundred_seeds_mix_expectations_and_maintenance_into_each_kind_of_cluster(option, operation):
+    histories = [history for history in HISTORIES if getattr(history, option)]
+    assert any(step.operation is operation for history in histories for step in history.steps)
 
 
 def test_shrinker_renumbers_ring_positions_too():
@@ -128,6 +150,10 @@ def test_generated_and_shrunk_histories_can_be_replayed_from_their_text():
         "clock-ahead n1",
         "clock-behind 49 n1",
         "stop r19",
+        "expect web",
+        "expect n1 n2",
+        "expect svc-* n1",
+        "enter-maintenance",
     ],
 )
 def test_malformed_step_is_rejected(step):
