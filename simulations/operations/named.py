@@ -69,5 +69,12 @@ _TEXTS = {
     "forgotten-during-a-suspension": (
         "lan 4 bystander=n2; pause n2; split n2; leave n1; lose n1; wait 70; add; wait 6; heal; resume n2"
     ),
+    "expected-in-one-of-two-sites": "lan 2 drill dc2=n2; expect web n1",
+    "cleared-after-a-fast-clock": (
+        "lan 1 drill ephemeral=n1; clock-ahead 8 n1; expect web n1; clock-behind 8 n1; clear-expectation web n1"
+    ),
+    "late-return-from-maintenance": (
+        "lan 3; enter-maintenance n1 n2 n3; wait 11; scale-down n1 n2 n3; start n1 n2; wait 55"
+    ),
 }
 NAMED = {name: History.parse(text) for name, text in _TEXTS.items()}
