@@ -49,14 +49,3 @@ class Directory(Protocol):
 
     def deregister(self, service_id: str) -> None:
         """Remove a service."""
-
-
-def open_directory(source: Source) -> Directory:
-    """Return the directory of a client, a `Cluster` or a Trio node. Raise `TypeError` for anything else."""
-    if isinstance(source, Client | AsyncClient):
-        from shoal.discovery.agent_directory import AgentDirectory
-
-        return AgentDirectory(source if isinstance(source, Client) else source.client)
-    from shoal.discovery.node_directory import NodeDirectory  # a client does not pay for importing the node
-
-    return NodeDirectory(source)

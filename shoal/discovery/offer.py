@@ -18,9 +18,10 @@ from typing import Any, Self
 
 from shoal.api.facade.definition import read_definition
 from shoal.client.async_client import run_in_thread
-from shoal.discovery.directory import Registration, Source, open_directory
+from shoal.discovery.directory import Registration, Source
 from shoal.discovery.drain import drain_on_terminate
 from shoal.discovery.listener import Listener, find_listeners
+from shoal.discovery.opening import open_directory
 from shoal.node.arguments import as_definition, as_json, invalid
 from shoal.node.process.crash import has_output
 from shoal.protocol.error import InvalidRequest

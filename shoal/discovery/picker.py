@@ -9,10 +9,11 @@ from typing import Self
 
 import sniffio
 
-from shoal.discovery.directory import Source, open_directory
+from shoal.discovery.directory import Source
 from shoal.discovery.endpoint import Endpoint
 from shoal.discovery.follower import Follower
 from shoal.discovery.names import DOMAINS, read_host
+from shoal.discovery.opening import open_directory
 from shoal.discovery.per_name import NAMES_MAX, PerName
 from shoal.node.arguments import as_texts
 
