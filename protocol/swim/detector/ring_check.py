@@ -33,6 +33,9 @@ STEPS_MAX = 16
 """Members pinged per walk. If half of the cluster fails, one node in 65,536 has more dead successors in a row."""
 LARGE_SHARE = 0.25
 """With this fraction of the members under suspicion, a walk ends at the second ack."""
+SMALL_CLUSTERS = range(5, 9)
+"""The sizes at which the first silent suspect starts a walk. Three dead hosts are then most of the cluster, but two
+survivors may not probe them all before the first verdict. In a smaller cluster, the only survivor hears nobody."""
 STEP_SHARE = 0.2
 """The wait for each ack, as a fraction of the probe timeout. A late ack costs only a probe."""
 REPAIRS_MAX = 64
@@ -55,12 +58,13 @@ class RingCheck:
         self._unsent: deque[MemberId] = deque(maxlen=REPAIRS_MAX)
 
     def handle_suspected(self, now: float, id: MemberId) -> None:
-        """Schedule a walk if a new suspect is one of several silent hosts, or has exited together with its relays."""
+        """Schedule a walk if a new suspect may be one of several silent hosts, or has exited together with its relays."""
         context = self._context
         suspicion = self._suspicions.suspicion(id)
         self._unsent.append(id)
         is_refused = suspicion is not None and suspicion.finding is Finding.REFUSED
-        if is_refused or self._suspicions.mass_failure.includes(id):
+        group_min = 1 if context.membership.live_count in SMALL_CLUSTERS else 2
+        if is_refused or self._suspicions.mass_failure.includes(id, group_min):
             context.timers.arm(max(now, self._began_at + context.settings.probe_interval_s), Timer.RING)
 
     def handle_timer(self, now: float) -> None:

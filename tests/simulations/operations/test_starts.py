@@ -324,3 +324,9 @@ async def test_failure_is_no_event_again_if_the_observer_dies_a_second_later(clu
 )
 def test_return_soon_after_a_start_breaks_no_promise(seed, history):
     assert HistoryTrial.of(seed, History.parse(history)).run().violations == ()
+
+
+def test_two_survivors_of_five_know_the_size_of_the_loss_at_the_first_verdict():
+    """With this seed, random probes reach the third dead host only after that verdict."""
+    history = History.parse("local 5 dc2=n1,n2 dc3=n3; lose n1 n2 n3; wait 9")
+    assert HistoryTrial.of(3, history).run().violations == ()
