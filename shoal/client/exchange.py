@@ -15,6 +15,7 @@ from shoal.client.directory_token import DirectoryToken
 from shoal.client.error import ClientError, StreamBrokenError, UnreachableError
 from shoal.client.response import Response, rejection_error
 from shoal.client.server_event import ServerEvent, read_events
+from shoal.client.token_file import read_directory_token
 from shoal.protocol.address import format_host_port
 
 DEFAULT_URL = "http://127.0.0.1:4646"
@@ -188,29 +189,44 @@ class HttpClient:
             except TypeError as error:
                 raise ClientError(f"an argument cannot be sent as JSON: {error}") from None
             headers["Content-Type"] = "application/json"
-        if token := self._choose_token(connection):
-            headers["Authorization"] = f"Bearer {token}"
-        connection.request(method, f"{path}?{query}" if query else path, encoded, headers)
-        if token or self._tls or not isinstance(self.token, DirectoryToken):
+        target = f"{path}?{query}" if query else path
+
+        def send() -> bool:
+            """Send the request, and return whether it has a token."""
+            token = self._choose_token(connection)
+            authorization = {"Authorization": f"Bearer {token}"} if token else {}
+            connection.request(method, target, encoded, headers | authorization)
+            return bool(token)
+
+        has_token = send()
+        if has_token or self._tls or not isinstance(self.token, DirectoryToken):
             return connection.getresponse()
         # A socket unit accepts connections before the agent runs. A TLS handshake would have waited for it.
         with connection.sock.dup() as peer:
             response = connection.getresponse()
-            if response.status not in (401, 403) or not self.token.belongs_to(peer):
+            if response.status not in (401, 403) or not self._token_for(peer):
                 return response
         response.close()
         connection.close()
-        return self._request(connection, method, path, params, body, accept)
+        send()
+        return connection.getresponse()
 
     def _choose_token(self, connection: http.client.HTTPConnection) -> str:
         """Return the token, unless it came from a data directory and the server is not that directory's agent."""
-        if (token := self.token) and isinstance(token, DirectoryToken):
-            if connection.sock is None:
-                connection.connect()
-            if not token.belongs_to(connection.sock):
-                token = ""
+        if connection.sock is None and isinstance(self.token, DirectoryToken):
+            connection.connect()
+        token = self._token_for(connection.sock)
         self._is_token_withheld = token != self.token
         return token
+
+    def _token_for(self, peer: socket.socket) -> str:
+        token = self.token
+        if not isinstance(token, DirectoryToken):
+            return token
+        if not token:  # an agent creates the file at its first start, which may be later than this client's
+            token = read_directory_token(token.file, is_named=False)
+            self.token = token
+        return token if token and token.belongs_to(peer) else ""
 
     @contextlib.contextmanager
     def _translate_errors(self, deadline: Deadline, kind: type[UnreachableError] = UnreachableError) -> Iterator[None]:
@@ -227,6 +243,8 @@ class HttpClient:
         except UnicodeEncodeError as error:
             raise ClientError(_explain_character(error)) from None
         except (http.client.HTTPException, ConnectionError, OSError, ValueError) as error:
+            if deadline.is_ended:  # the caller has shut the socket down, so there is nothing to diagnose
+                raise kind(f"the request to {self.url} was canceled") from None
             raise kind(self._explain(error, spoke_http=kind is StreamBrokenError)) from None
 
     def _explain(self, error: Exception, *, spoke_http: bool) -> str:

@@ -130,7 +130,7 @@ def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
 
 def speaks_tls(host: str, port: int) -> bool:
     """Return whether a server completes a TLS handshake or rejects it with an alert. No data is sent."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the default context would load the system's CAs for nothing
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     try:

@@ -49,9 +49,14 @@ def find_token(
         return read_token(token_file, is_named=True), f"in {token_file}"
     if (path := token_file or find_token_file(url, data_dir)) is None:
         return "", ""
-    token = DirectoryToken(read_token(path, is_named=is_directory_typed or token_file is not None))
+    return read_directory_token(path, is_named=is_directory_typed or token_file is not None), f"in {path}"
+
+
+def read_directory_token(path: Path, *, is_named: bool) -> DirectoryToken:
+    """Like `read_token`, for a token that only the agent in the file's directory may receive."""
+    token = DirectoryToken(read_token(path, is_named=is_named))
     token.file = path
-    return token, f"in {path}"
+    return token
 
 
 def find_owning_directory(file: Path | None) -> Path | None:

@@ -88,3 +88,24 @@ def test_every_request_is_checked(stranger, tmp_path):
     client.token = "chosen"
     client.exchange("GET", KEYS)
     assert [one.headers.get("Authorization") for one in stranger.asked] == ["Bearer found", None, "Bearer chosen"]
+
+
+@pytest.mark.end_to_end
+def test_client_that_is_older_than_the_agents_first_start_finds_the_token(tmp_path):
+    agent = AgentProcess("n1", tmp_path, ("--profile", "local", "--acl"))
+    environ = {"SHOAL_HTTP_ADDR": f"http://{agent.http_bind}", "SHOAL_DATA_DIR": str(agent.data_dir)}
+    clients = Client.from_environ(environ), AsyncClient.from_environ(environ).client
+    agent.start()
+    try:
+        assert all(client.get(KEYS) for client in clients)
+    finally:
+        agent.kill()
+
+
+def test_client_without_a_readable_token_is_refused_once(stranger, tmp_path):
+    (tmp_path / "admin.token").mkdir()  # even root cannot read this
+    lock = DirectoryLock.acquire(tmp_path)
+    with pytest.raises(RefusedError, match="requires a token"):
+        Client.from_environ({"SHOAL_DATA_DIR": str(tmp_path)}).get(KEYS)
+    lock.release()
+    assert len(stranger.asked) == 1
