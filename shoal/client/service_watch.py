@@ -24,9 +24,12 @@ def check_failover(params: list[tuple[str, str]], answer: InstancesAnswer) -> In
 
 
 def watch_instances(
-    client: HttpClient, path: str, params: list[tuple[str, str]], first: InstancesAnswer
+    client: HttpClient, path: str, params: list[tuple[str, str]], first: InstancesAnswer, *, reconnects: bool = True
 ) -> Stream[list[InstanceAnswer]]:
-    """Yield the instances of `first`, and then every list that differs in more than the details of its checks."""
+    """Yield the instances of `first`, and then every list that differs in more than the details of its checks.
+
+    Without `reconnects`, the stream ends when the agent becomes unavailable, so that the caller can report the outage.
+    """
     check_failover(params, first)
     closed = Event()
     deadline = Deadline(client.timeout_s)
@@ -52,6 +55,8 @@ def watch_instances(
         seen = None
         while not closed.is_set():
             if latest is None:
+                if not reconnects:
+                    return
                 closed.wait(RETRY_PAUSE_S)
             elif (current := [{**one, "checks": ()} for one in latest["instances"]]) != seen:
                 seen = current

@@ -10,7 +10,7 @@ from shoal.client.error import ClientError, RefusedError
 from shoal.client.exchange import segment
 from shoal.client.http import Client
 from shoal.client.service_watch import watch_instances
-from shoal.discovery.directory import Registration, Watch
+from shoal.discovery.directory import AccessDenied, Registration, Watch
 from shoal.discovery.endpoint import Endpoint, Weighted
 from shoal.node.arguments import as_list
 from shoal.protocol.address import split_host_port
@@ -40,7 +40,7 @@ class AgentDirectory:
             params.append(("failover", "true"))
         with _translating_errors():
             first = self._client.request("GET", path, params, answer=InstancesAnswer)
-            with watch_instances(self._client, path, params, first) as stream:
+            with watch_instances(self._client, path, params, first, reconnects=False) as stream:
                 yield Watch(map(_weigh, stream), stream.close)
 
     def own_host(self) -> str:
@@ -81,4 +81,6 @@ def _translating_errors() -> Iterator[None]:
     try:
         yield
     except ClientError as error:
+        if isinstance(error, RefusedError) and error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+            raise AccessDenied(str(error)) from error
         raise ConnectionError(str(error)) from error

@@ -16,6 +16,10 @@ if TYPE_CHECKING:
 Source: TypeAlias = "Client | AsyncClient | BaseCluster | Node"
 
 
+class AccessDenied(ConnectionError):
+    """The agent has rejected the token. Unlike an outage, this does not end by itself."""
+
+
 class Registration(NamedTuple):
     """The arguments of `register`."""
 
@@ -28,6 +32,7 @@ class Watch(NamedTuple):
     """The instances of a name: at once, and again after each change."""
 
     lists: Iterator[Weighted]
+    """Ends or raises if the source becomes unavailable. Opening another watch then gives the reason."""
     close: Callable[[], None]
     """Ends the iteration. Any thread may call it."""
 

@@ -8,7 +8,7 @@ from math import inf
 
 from shoal.api.dns.names import ServiceName
 from shoal.discovery.balancer import Balancer
-from shoal.discovery.directory import Directory
+from shoal.discovery.directory import AccessDenied, Directory
 from shoal.discovery.endpoint import NoInstance, Weighted
 
 RETRY_PAUSE_S = 0.5
@@ -25,6 +25,7 @@ class Follower:
         self.balancer = Balancer()
         self.error = ""
         """Why the list cannot be updated, if the source has said so."""
+        self._is_denied = False
         self._is_listed = False
         self._expected_until = inf
         self._directory = directory
@@ -59,12 +60,19 @@ class Follower:
             try:
                 self._follow()
             except ConnectionError as error:
-                if str(error) != self.error and not self._closed.is_set():
-                    _log.warning("the instances of %s cannot be updated: %s", self._host, error)
-                self.error = str(error)
-                if self._expected_until == inf:
-                    self._expected_until = time.monotonic() + SETTLE_S
+                self._record_error(error)
             self._closed.wait(RETRY_PAUSE_S)
+
+    def _record_error(self, error: ConnectionError) -> None:
+        """Warn once for each outage, whose message may vary, and once more if the agent then rejects the token."""
+        is_denied = isinstance(error, AccessDenied)
+        is_new = not self.error or (is_denied and not self._is_denied)
+        self.error = str(error)
+        self._is_denied = is_denied
+        if is_new and not self._closed.is_set():
+            _log.warning("the instances of %s cannot be updated: %s", self._host, error)
+        if self._expected_until == inf:
+            self._expected_until = time.monotonic() + SETTLE_S
 
     def _follow(self) -> None:
         with self._directory.watch(self._name) as watch:
