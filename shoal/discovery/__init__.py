@@ -1,9 +1,9 @@
 """Calls and offers services from a Python program, through an embedded node or the client of a local agent.
 
-Reading order: `endpoint` and `names` (what a name stands for), `directory` with `agent_directory`, `node_directory`
-and `opening` (one interface to both sources), `follower`, `balancer` and `picker` (choosing an instance), `routing` and
-`transport` (what `shoal.httpx` and `shoal.httpx2` share), then `listener`, `drain`, `offer` and `asgi` (registering a
-server).
+Reading order: `endpoint` and `names` (what a name stands for), `directory` with `agent_directory`, `node_directory` and
+`opening` (one interface to both sources), `follower`, `balancer`, `outliers` and `picker` (choosing an instance),
+`routing` and `transport` (what `shoal.httpx` and `shoal.httpx2` share), then `listener`, `drain`, `offer` and `asgi`
+(registering a server).
 """
 
 from shoal.discovery.asgi import OfferedApp

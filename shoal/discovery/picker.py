@@ -41,7 +41,7 @@ class Picker:
         weakref.finalize(self, self._followers.clear).atexit = False
 
     def pick(self, name: str, timeout: float = FIRST_LIST_S) -> Iterator[Endpoint]:
-        """Return a name's endpoints in the order in which to try them: at random by weight, and the avoided ones last.
+        """Return a name's endpoints in the order in which to try them: spread by weight, and the avoided ones last.
 
         It waits up to `timeout` seconds for the first list, and briefly if the last instance has only just gone.
 

@@ -79,10 +79,10 @@ class SyncTransport(_Pools):
                 response = pool.handle_request(route.next_request())
                 if route.should_buffer(response):
                     self._buffer(response)
+                route.record_response()
                 return response
             except self.library.TransportError as error:
-                if not route.record_failure(error):
-                    raise
+                route.retry_or_raise(error)
 
     def _buffer(self, response: Any) -> None:
         stream = response.stream
@@ -118,10 +118,10 @@ class AsyncTransport(_Pools):
                 response = await pool.handle_async_request(route.next_request())
                 if route.should_buffer(response):
                     await self._buffer(response)
+                route.record_response()
                 return response
             except self.library.TransportError as error:
-                if not route.record_failure(error):
-                    raise
+                route.retry_or_raise(error)
 
     async def _buffer(self, response: Any) -> None:
         stream = response.stream

@@ -8,6 +8,7 @@ import pytest
 import shoal
 from shoal import blocking
 from shoal.simulations.processes.port_block import free_address
+from tests.shoal.discovery.callers import Caller
 from tests.shoal.discovery.servers import Server
 
 
@@ -59,3 +60,9 @@ def add_dead(cluster, stack):
         return port
 
     return add
+
+
+@pytest.fixture(params=["httpx sync embedded", "httpx asyncio agent", "httpx2 sync agent", "httpx2 trio embedded"])
+def caller(request, cluster):
+    library, loop, source = request.param.split()
+    return Caller(library, loop, cluster if source == "embedded" else shoal.AsyncClient(cluster.http_url))

@@ -5,6 +5,8 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+FAULTY_PATHS = {"/slow": "hangs", "/crash": "dies before the headers"}
+
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
@@ -14,7 +16,7 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.requests.append((self.command, self.headers["Host"], body))
         self.server.paths.append(self.path)
-        fault = self.server.fault
+        fault = FAULTY_PATHS.get(self.path, self.server.fault)
         self.close_connection = bool(fault)
         if fault == "hangs":
             time.sleep(0.5)

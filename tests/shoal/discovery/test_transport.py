@@ -5,64 +5,19 @@ import ssl
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from importlib import import_module
 
 import httpx
 import pytest
-import trio
 
-import shoal
 from shoal.discovery.routing import CONNECT_TIMEOUTS_MAX, REPEATS_MAX
 from shoal.httpx import AsyncTransport, Transport
+from tests.shoal.discovery.callers import URL
 from tests.support.certificate import make_certificate
 
 pytestmark = pytest.mark.slow
 
-URL = "http://web.service.consul/"
 AS_LAST_RESORT = {"weights": {"passing": 1, "warning": 0}, "checks": {"ttl": "1h", "status": "warning"}}
 needs_dropped_syns = pytest.mark.skipif(sys.platform != "linux", reason="a full backlog is silent only on Linux")
-
-
-class Caller:
-    """Sends requests with one kind of client."""
-
-    def __init__(self, library, loop, source):
-        self.library = import_module(library)
-        self._transports = import_module(f"shoal.{library}")
-        self._loop = loop
-        self._source = source
-
-    def send(self, *urls, method="GET", content=None, timeout=5, **options):
-        """Send each request through one new transport, and return the port or the error of each."""
-        arguments = {"content": content, "timeout": timeout}
-
-        def send_sync():
-            with self.library.Client(transport=self._transports.Transport(self._source, **options)) as http:
-                for url in urls:
-                    try:
-                        results.append(int(http.request(method, url, **arguments).text))
-                    except self.library.HTTPError as error:
-                        results.append(error)
-
-        async def send_async():
-            transport = self._transports.AsyncTransport(self._source, **options)
-            async with self.library.AsyncClient(transport=transport) as http:
-                for url in urls:
-                    try:
-                        results.append(int((await http.request(method, url, **arguments)).text))
-                    except self.library.HTTPError as error:
-                        results.append(error)
-
-        results = []
-        runs = {"sync": send_sync, "asyncio": lambda: asyncio.run(send_async()), "trio": lambda: trio.run(send_async)}
-        runs[self._loop]()
-        return results
-
-
-@pytest.fixture(params=["httpx sync embedded", "httpx asyncio agent", "httpx2 sync agent", "httpx2 trio embedded"])
-def caller(request, cluster):
-    library, loop, source = request.param.split()
-    return Caller(library, loop, cluster if source == "embedded" else shoal.AsyncClient(cluster.http_url))
 
 
 def test_requests_are_spread_and_keep_the_name_as_their_host(caller, serve):
@@ -161,12 +116,12 @@ def test_request_that_crashes_servers_does_not_reach_them_all(caller, serve):
     assert sum(len(server.requests) for server in servers) == 1 + REPEATS_MAX
 
 
-def test_timeout_is_the_callers_and_the_next_request_goes_elsewhere(caller, serve):
+def test_timeout_is_the_callers_and_requests_go_elsewhere_after_two(caller, serve):
     serve(fault="hangs")
     sound = serve(**AS_LAST_RESORT)
-    error, second = caller.send(URL, URL, timeout=caller.library.Timeout(5, read=0.3))
-    assert isinstance(error, caller.library.ReadTimeout)
-    assert second == sound.port
+    *errors, third = caller.send(URL, URL, URL, timeout=caller.library.Timeout(5, read=0.3))
+    assert all(isinstance(error, caller.library.ReadTimeout) for error in errors)
+    assert third == sound.port
 
 
 def test_errors_say_why(caller, add_dead):
