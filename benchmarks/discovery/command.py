@@ -161,7 +161,8 @@ def command(
     needs root, and takes half an hour. With `--only external`, --agents sets its size and selects no other part.
 
     `calls` sends requests through `shoal.httpx` during a rolling restart, a kill, restarts of agents and a power cut.
-    It needs root, httpx, FastAPI and uvicorn, and takes two minutes. With `--only calls`, --agents and --loss apply.
+    With `--only calls`, --agents and --loss apply to those. It then calls a slow route and a hung server, beside a
+    random choice and 0.7.0. It needs root, httpx, FastAPI and uvicorn, and takes four minutes.
     """
     machine = this_machine()
     parts = _choose_parts(only, has_filter=bool(products or rows), has_size=bool(agents), has_loss=bool(loss))
@@ -194,7 +195,7 @@ def command(
                 figures += measured
                 failures += failed
             if "calls" in parts:
-                figures += _measure_calls(directory, calling_host_count, loss, is_tiny=is_tiny)
+                figures += _measure_calls(directory, calling_host_count, loss, is_alone=is_alone, is_tiny=is_tiny)
     except (InvalidRequest, ExpectationFailed) as error:
         raise click.ClickException(str(error)) from None
     if as_json:
@@ -339,13 +340,18 @@ def _measure_reads(directory: Path, trees: Mapping[str, Path], *, is_tiny: bool)
     return samples
 
 
-def _measure_calls(directory: Path, host_count: int, loss_percent: int, *, is_tiny: bool) -> Iterator[Figure]:
+def _measure_calls(
+    directory: Path, host_count: int, loss_percent: int, *, is_alone: bool, is_tiny: bool
+) -> Iterator[Figure]:
     if missing := [name for name in ("httpx", "fastapi", "uvicorn") if find_spec(name) is None]:
         raise click.ClickException(f"cannot measure calls: run `pip install {' '.join(missing)}`")
-    from shoal.benchmarks.discovery import calls
+    from shoal.benchmarks.discovery import balancing, calls
 
     scale = calls.TINY_SCALE if is_tiny else calls.SCALE
-    return calls.measure_calls(directory / "calls", host_count, loss_percent, scale)
+    yield from calls.measure_calls(directory / "calls", host_count, loss_percent, scale)
+    trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+    duration_s = balancing.TINY_DURATION_S if is_tiny else balancing.DURATION_S
+    yield from balancing.measure_balancing(directory, trees, PREVIOUS_RELEASE, duration_s)
 
 
 def _summarize(samples: Mapping[str, Samples], rows: Sequence[tuple[str, str, str]], baseline: str) -> Iterator[Figure]:

@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.network import why_no_switch
-from shoal.benchmarks.discovery import calls
+from shoal.benchmarks.discovery import balancing, calls
 from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS, TINY_CATALOG
 from shoal.benchmarks.discovery.reads import INTERFACES, measure_reads
 from shoal.benchmarks.release import trees_with_release
@@ -50,6 +50,15 @@ def test_calls_cover_every_stage(tmp_path):
         assert figures[f"{stage}: GETs"] >= calls.TINY_SCALE.get_count
         assert figures[f"{stage}: GETs that failed"] == 0
     assert figures["POSTs that arrived twice"] == figures["power cut: failures without a connection"] == 0
+
+
+def test_balancing_measures_both_cases_beside_both_baselines(tmp_path):
+    trees = trees_with_release("0.7.0", tmp_path)
+    measured = balancing.measure_balancing(tmp_path, trees, "0.7.0", balancing.TINY_DURATION_S)
+    figures = {one.name: one.median for one in measured}
+    for name in (balancing.RANDOM, *trees):
+        assert figures[f"slow route, {name}: most of any 100 to one server"] >= 25
+        assert figures[f"hung server, {name}: requests that failed"] > 0
 
 
 def test_propagation_measures_every_row_of_both_products():
