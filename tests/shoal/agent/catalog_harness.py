@@ -43,6 +43,7 @@ class CatalogHarness:
                 cut_off_reason="",
                 cut_off_reason_in=lambda _: "",
                 is_partial=False,
+                is_long_isolated=False,
                 is_partial_in=lambda _: False,
                 may_lack_members=lambda _: False,
                 is_unconfirmed=lambda _: False,
