@@ -3,14 +3,10 @@
 The defects are planted in what a machine does or says, so they do not depend on how the product records losses.
 """
 
-import json
-from dataclasses import replace
-
 import pytest
 
 from shoal.simulations.operations import Machine
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
+from tests.simulations.operations.planted import broken_rules, findings_are, rewrite, run
 
 pytestmark = pytest.mark.slow
 
@@ -18,34 +14,6 @@ RETIRE = "lan 4 ephemeral=n3 bystander=n4; deregister-all n3; wait 6; lose n3; w
 LEAVE = "lan 4 bystander=n4; leave n3; wait 12"
 DIE = "lan 4 reap-after=120 ephemeral=n3 bystander=n4; lose n3; wait 106"
 DRILL = "lan 1 drill"
-
-
-def run(history, until_rule=""):
-    return HistoryTrial.of(1, History.parse(history), until_rule=until_rule).run()
-
-
-def broken_rules(history, until_rule=""):
-    return {violation.checker for violation in run(history, until_rule).violations}
-
-
-def rewrite(patch, route, change):
-    """Pass the body of each response from a route through a function."""
-    http = Machine.http
-
-    async def respond_wrongly(self, target, *arguments, **options):
-        reply = await http(self, target, *arguments, **options)
-        return replace(reply, body=change(reply.body)) if target == route else reply
-
-    patch(Machine, "http", respond_wrongly)
-
-
-def findings_are(*findings):
-    def plant(patch):
-        rewrite(
-            patch, "/v1/cluster/status", lambda body: json.dumps(json.loads(body) | {"findings": findings}).encode()
-        )
-
-    return plant
 
 
 def exported_verdicts_are_zero(patch):

@@ -4,7 +4,7 @@ import pytest
 
 from shoal.simulations.operations import Machine
 from shoal.simulations.operations.expectations import ANYWHERE, NEVER, resolve
-from tests.simulations.operations.test_bystander_oracle import broken_rules, findings_are, rewrite, run
+from tests.simulations.operations.planted import broken_rules, findings_are, rewrite, run
 
 PLANNED_HOST_HAS_FAILED = {
     "kind": "member-failed",
