@@ -2,40 +2,118 @@
 
 With several workers, the supervisor or a busy worker keeps the listening socket open after the others have stopped.
 A caller that still has the old list would connect, wait in the backlog, and then be reset.
+
+So the first SIGTERM only starts a thread, which withdraws the services, pauses, and sends the signal again. The second
+one reaches the server's handler. That handler may have been wrapped by any library, and this way it still runs as it
+expects to: once, in the main thread, and as the installed handler.
 """
 
 import os
 import signal
+import sys
 import threading
-import time
+import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from types import FrameType
+
+from shoal.discovery.os_thread import Flag, start_thread
+
+Handler = Callable[[int, FrameType | None], object]
 
 DRAIN_S = 1.0
 """Enough for the withdrawal to reach the callers in other datacenters too."""
-SERVER_MODULES = ("uvicorn.server", "gunicorn.arbiter")
-"""Their handlers only record the signal, so another thread may call them later."""
+SERVER_MODULES = frozenset({"uvicorn.server", "uvicorn.lifespan.on", "gunicorn.arbiter"})
+"""They define the servers' handlers, or call the program once those handlers are installed."""
+EVENT_LOOP_PACKAGES = ("asyncio.", "uvloop.", "trio.")
+"""An event loop learns of a signal through a wakeup descriptor, so delaying its handler would delay nothing."""
 
 
-def drain_on_terminate(withdraw: Callable[[], None]) -> None:
-    """Put `withdraw` and a pause before the server's handler of SIGTERM. Any other handler is left alone."""
-    stop_server = signal.getsignal(signal.SIGTERM)
-    is_main_thread = threading.current_thread() is threading.main_thread()
-    if not callable(stop_server) or getattr(stop_server, "__module__", "") not in SERVER_MODULES or not is_main_thread:
+def drain_on_terminate(withdraw: Callable[[], None], report: Callable[[str], None]) -> None:
+    """Put `withdraw` and a pause before the handler of SIGTERM, if this process is uvicorn or gunicorn's master.
+
+    Any other program's handler is left alone. If a server cannot be drained, `report` is called with the reason.
+    """
+    handler = signal.getsignal(signal.SIGTERM)
+    if not callable(handler) or threading.current_thread() is not threading.main_thread():
         return
-    pid = os.getpid()
+    if isinstance(handler, _Drain) and handler.pid == os.getpid():
+        handler.withdrawals.append(withdraw)
+        return
+    modules = _modules_of(handler)
+    if SERVER_MODULES.isdisjoint(modules) and not _is_called_by_server():
+        return
+    if any(module.startswith(EVENT_LOOP_PACKAGES) for module in modules):
+        report("cannot be withdrawn before the server stops: the event loop handles SIGTERM")
+        return
+    signal.signal(signal.SIGTERM, _Drain(handler, withdraw))
 
-    def drain() -> None:
+
+def _modules_of(handler: Handler) -> set[str]:
+    """Return the module that defines a handler and, for a method, those of its object's classes."""
+    owner = getattr(handler, "__self__", None)
+    return {str(getattr(one, "__module__", "")) for one in (handler, *type(owner).__mro__)}
+
+
+def _is_called_by_server() -> bool:
+    """Recognize a server by the call stack, because its handler may be hidden inside a library's.
+
+    The search ends at gunicorn's innermost frame, since a worker also has the frames of its master.
+    """
+    for frame, _ in traceback.walk_stack(sys._getframe()):
+        module = str(frame.f_globals.get("__name__"))
+        if module in SERVER_MODULES:
+            return True
+        if module.startswith("gunicorn."):
+            break
+    return False
+
+
+class _Drain:
+    """A handler of SIGTERM that delays another."""
+
+    def __init__(self, stop_server: Handler, withdraw: Callable[[], None]) -> None:
+        self.pid = os.getpid()
+        self.withdrawals = [withdraw]
+        self._stop_server = stop_server
+        self._handler_afterwards = stop_server
+        self._has_begun = False
+        self._is_over = False
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        if os.getpid() != self.pid:  # a new worker, which has yet to set its own handlers
+            self._stop_server(number, frame)
+        elif self._is_over:
+            self._uninstall()
+            self._stop_server(number, frame)
+        elif not self._has_begun:  # systemd and a supervisor may both signal a worker
+            self._begin()
+
+    def _begin(self) -> None:
+        self._has_begun = True
+        installed = signal.getsignal(signal.SIGTERM)
+        if callable(installed) and installed is not self:
+            # A library has wrapped this handler. It has seen the signal, and might take a second one as an order to
+            # exit at once. Bypassing it is impossible only if it calls this handler from another thread.
+            with suppress(ValueError):
+                signal.signal(signal.SIGTERM, self)
+                self._handler_afterwards = installed
+        start_thread(self._drain, "shoal drain")
+
+    def _uninstall(self) -> None:
+        """Put the server's handler back. sse-starlette finds the server through it, to learn when to end streams."""
+        is_installed = signal.getsignal(signal.SIGTERM) is self
+        if is_installed:
+            signal.signal(signal.SIGTERM, self._handler_afterwards)
+
+    def _drain(self) -> None:
+        installed = signal.getsignal(signal.SIGTERM)
         try:
-            withdraw()
-            time.sleep(DRAIN_S)
+            for withdraw in self.withdrawals:
+                withdraw()
+            Flag().wait(DRAIN_S)  # `time.sleep` may be patched
         finally:
-            stop_server(signal.SIGTERM, None)
-
-    def handle(number: int, frame: FrameType | None) -> None:
-        if os.getpid() == pid:
-            threading.Thread(target=drain, name="shoal drain", daemon=True).start()
-        else:  # a new worker, which has yet to set its own handlers
-            stop_server(number, frame)
-
-    signal.signal(signal.SIGTERM, handle)
+            self._is_over = True
+            # If the server has stopped meanwhile and removed its handler, the signal would kill the program.
+            if signal.getsignal(signal.SIGTERM) is installed:
+                os.kill(self.pid, signal.SIGTERM)

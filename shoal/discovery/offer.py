@@ -8,7 +8,6 @@ import atexit
 import logging
 import os
 import sys
-import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -22,6 +21,7 @@ from shoal.discovery.directory import Registration, Source
 from shoal.discovery.drain import drain_on_terminate
 from shoal.discovery.listener import Listener, find_listeners
 from shoal.discovery.opening import open_directory
+from shoal.discovery.os_thread import Flag, start_thread
 from shoal.node.arguments import as_definition, as_json, invalid
 from shoal.node.process.crash import has_output
 from shoal.protocol.error import InvalidRequest
@@ -67,8 +67,8 @@ class Offer:
         self._name = definition.pop("name")
         self._port = definition.pop("port")
         self._fields = definition
-        self._stopping = threading.Event()
-        self._thread: threading.Thread | None = None
+        self._stopping = Flag()
+        self._ended = Flag()
         self._pid = 0
         self._problem = ""
 
@@ -76,18 +76,17 @@ class Offer:
         """Begin to wait for the port, and return at once. Call this after any fork. A second call does nothing."""
         if self._pid != os.getpid():
             self._pid = os.getpid()
-            self._stopping = threading.Event()
-            self._thread = threading.Thread(target=self._run, name=f"shoal offer {self._name}", daemon=True)
-            self._thread.start()
+            self._stopping = Flag()
+            drain_on_terminate(self.stop, self._report)
+            self._ended = start_thread(partial(self._run, self._stopping), f"shoal offer {self._name}")
             atexit.register(self.stop)
-            drain_on_terminate(self.stop)
         return self
 
     def stop(self) -> None:
         """Deregister the service, even if the port is still open. This also happens when the process exits."""
-        if self._thread is not None and self._pid == os.getpid():
+        if self._pid == os.getpid():
             self._stopping.set()
-            self._thread.join(STOP_LONGEST_S)
+            self._ended.wait(STOP_LONGEST_S)
             self._pid = 0
             atexit.unregister(self.stop)
 
@@ -106,8 +105,7 @@ class Offer:
 
     # --- in its thread --------------------------------------------------------------------------
 
-    def _run(self) -> None:
-        stopping = self._stopping
+    def _run(self, stopping: Flag) -> None:
         listeners = self._wait_for_listeners(stopping)
         if not listeners:
             return
@@ -125,17 +123,17 @@ class Offer:
             registration = wanted
 
         due_at = 0.0
-        while all(one.is_open for one in listeners) and not stopping.is_set():
+        while all(one.is_open for one in listeners) and not stopping.is_set:
             if time.monotonic() >= due_at:
                 self._attempt("registered" if registration is None else "renewed", publish)
                 due_at = time.monotonic() + RENEW_EVERY_S
             stopping.wait(POLL_S)
         self._attempt("deregistered", partial(self._directory.deregister, service_id))
 
-    def _wait_for_listeners(self, stopping: threading.Event) -> list[Listener]:
+    def _wait_for_listeners(self, stopping: Flag) -> list[Listener]:
         expected_by = time.monotonic() + LISTEN_WITHIN_S
         pause_s = POLL_S
-        while not stopping.is_set():
+        while not stopping.is_set:
             if listeners := find_listeners(self._port):
                 return listeners
             if time.monotonic() > expected_by:
