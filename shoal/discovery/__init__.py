@@ -2,8 +2,8 @@
 
 Reading order: `endpoint` and `names` (what a name stands for), `directory` with `agent_directory`, `node_directory` and
 `opening` (one interface to both sources), `follower`, `balancer`, `outliers` and `picker` (choosing an instance),
-`routing` and `transport` (what `shoal.httpx` and `shoal.httpx2` share), then `listener`, `drain`, `offer` and `asgi`
-(registering a server).
+`routing` and `transport` (what `shoal.httpx` and `shoal.httpx2` share), then `listener`, `os_thread`, `drain` and
+`offer` (registering a server), and `lifespan_error`, `lifespan` and `asgi` (doing so for an ASGI app).
 """
 
 from shoal.discovery.asgi import OfferedApp
