@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import socket
+import sys
 from contextlib import ExitStack, suppress
 
 import httpx
@@ -15,7 +16,7 @@ from shoal.simulations.processes.port_block import free_port
 from tests.support import ROOT
 from tests.support.environment import install
 from tests.support.polling import hold_for, wait_until
-from tests.support.programs import running
+from tests.support.programs import run, running
 
 pytestmark = pytest.mark.end_to_end
 
@@ -44,7 +45,8 @@ def test_two_services_call_each_other_through_restarts(tmp_path):
             return http.get(f"http://127.0.0.1:{ports['8000']}/").text == '"42 in stock"'
 
     def count_stock():
-        return len(shoal.Client.from_environ({"SHOAL_DATA_DIR": str(work / "agent")}).instances("stock")["instances"])
+        client = shoal.Client.from_environ({"SHOAL_DATA_DIR": str(work / "agent")})
+        return len(client.instances("stock", passing=True)["instances"])
 
     def start(command):
         return stack.enter_context(running(["sh", "-c", f"exec env {command}"], cwd=work, env=environ))
@@ -61,6 +63,16 @@ def test_two_services_call_each_other_through_restarts(tmp_path):
         second.kill()
         agent.terminate()
         hold_for(1, "the page is served", is_served)
+
+
+def test_example_test_passes_without_an_agent(tmp_path, closed_address):
+    for block in BLOCKS[:3]:
+        (tmp_path / block.split()[1]).write_text(block)
+    ((port, arguments),) = re.findall(r"\n    UVICORN_PORT=(\d+) (pytest .*)", GUIDE)
+    environ = os.environ | {"UVICORN_PORT": port, "SHOAL_HTTP_ADDR": closed_address}
+    environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # a reader has none of this environment's plugins
+    done = run(sys.executable, "-m", *arguments.split(), cwd=tmp_path, env=environ)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_picker_example_skips_an_instance_that_is_down(tmp_path, monkeypatch):

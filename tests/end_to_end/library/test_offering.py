@@ -54,6 +54,12 @@ async def get():
     await wait_for("request")
     return os.getpid()
 """,
+    "typo": """
+from fastapi import FastAPI
+from fastapi.middleware.gzip import GZipMiddleware
+api = FastAPI()
+api.add_middleware(GZipMiddleware, minimum=1)
+""",
     "quart": """
 from quart import Quart
 api = Quart("app")
@@ -85,6 +91,7 @@ class Scene:
 
     def start(self, *command, is_embedded=False):
         environ = {"SHOAL_HTTP_ADDR": self.node.http_url, "TMPDIR": str(self.directory / "tmp")}
+        environ["XDG_RUNTIME_DIR"] = environ["TMPDIR"]  # gunicorn's control socket is otherwise shared by all tests
         environ |= {"SEED": self.node.local.address} if is_embedded else {}
         command = [sys.executable, "-m", *command]
         options = {"cwd": self.directory, "env": os.environ | environ, "start_new_session": True}
@@ -201,23 +208,130 @@ def test_killed_server_turns_critical_on_its_agent(scene):
     assert scene.count(passing=False) == 1
 
 
-def test_gunicorn_recipe_survives_a_reload_and_withdraws_at_the_end(scene):
+def start_recipe(scene, *options):
+    """Run the guide's configuration with the guide's command line."""
     (recipe,) = re.findall(r"```python\n(# gunicorn_config.py\n.*?)```", GUIDE, re.DOTALL)
     recipe = recipe.replace("8000", str(scene.port)).replace("0.0.0.0", "127.0.0.1")
     (scene.directory / "gunicorn_config.py").write_text(recipe)
-    app = "import flask, os\napp = flask.Flask('app')\napp.get('/')(lambda: str(os.getpid()))"
-    (scene.directory / "app.py").write_text(app)
-    process = scene.start("gunicorn", "--config", "gunicorn_config.py", "--max-requests", "20", "app:app")
+    (command,) = re.findall(r"\n    (gunicorn .*)", GUIDE)
+    return scene.start(*command.split(), *options)
+
+
+def write_flask_app(scene, version, prelude=""):
+    app = f"{prelude}import flask\napp = flask.Flask('web')\napp.get('/')(lambda: {version!r})"
+    (scene.directory / "web.py").write_text(app)
+
+
+def test_gunicorn_recipe_deploys_on_a_reload_and_withdraws_at_the_end(scene):
+    write_flask_app(scene, "old")
+    process = start_recipe(scene, "--workers", "1", "--max-requests", "20")
     scene.wait_for(1)
-    changes = scene.node.watch(timeout=0, kinds="service")
-    pids = {scene.http.get(URL).json() for _ in range(30)}
-    assert len(pids) == 2
+    (before,) = scene.node.instances("web")
+    assert {scene.http.get(URL).text for _ in range(30)} == {"old"}
+    write_flask_app(scene, "the new one")  # another size, so that the cached bytecode is not used
     process.send_signal(signal.SIGHUP)
-    wait_until("a new worker responds", lambda: scene.http.get(URL).json() not in pids)
-    assert next(changes) is None
+    wait_until("the new code responds", lambda: scene.http.get(URL).text == "the new one", EXIT_S)
+    (after,) = scene.node.instances("web", passing=False)
+    assert after.service.id == before.service.id
     process.terminate()
     assert process.wait(EXIT_S) == 0
     assert scene.count(passing=False) == 0
+
+
+def test_gunicorn_master_that_gevent_has_patched_withdraws_and_stops(scene):
+    write_flask_app(scene, "1", prelude="from gevent import monkey\nmonkey.patch_all()\n")
+    process = start_recipe(scene, "--workers", "1", "--worker-class", "gevent", "--preload")
+    scene.wait_for(1)
+    assert_drains(scene, process)
+    assert process.returncode == 0
+    assert "Traceback" not in (scene.directory / "log").read_text()
+
+
+def assert_drains(scene, process):
+    """After SIGTERM, every service is withdrawn, and the port stays open for the whole pause."""
+    terminated_at = time.monotonic()
+    process.terminate()
+    wait_until("the port is closed", lambda: not is_accepting(scene.port), EXIT_S)
+    assert time.monotonic() - terminated_at >= drain.DRAIN_S
+    process.wait(EXIT_S)
+    assert scene.count(passing=False) == 0
+
+
+def is_accepting(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+EVENT_STREAM = """
+from fastapi import FastAPI
+from sse_starlette import EventSourceResponse
+api = FastAPI()
+async def events():
+    yield "hello"
+    await asyncio.Event().wait()
+api.get("/")(lambda: EventSourceResponse(events()))
+"""
+
+
+@pytest.mark.parametrize("is_imported_first", [False, True])
+def test_server_with_sse_starlette_drains_and_ends_its_streams(scene, is_imported_first):
+    """The library patches uvicorn's handler if it is imported first, and otherwise inspects the installed one."""
+    program = f"{PRELUDE}{EVENT_STREAM}app = OfferedApp(api, source, 'web', {scene.port})"
+    (scene.directory / "app.py").write_text(program)
+    imports = "import uvicorn, app" if is_imported_first else "import uvicorn"
+    main = f"{imports}\nuvicorn.Server(uvicorn.Config('app:app', port={scene.port})).run()"
+    (scene.directory / "main.py").write_text(main)
+    process = scene.start("main")
+    scene.wait_for(1)
+    with scene.http.stream("GET", URL):
+        assert_drains(scene, process)
+
+
+CHAINED_HANDLERS = """
+import signal, threading
+def chain(name):
+    def handle(number, frame):
+        with open("calls", "a") as calls:
+            print(name, threading.current_thread().name, file=calls)
+        previous(number, frame)
+    previous = signal.signal(signal.SIGTERM, handle)
+async def api(scope, receive, send):
+    await receive()
+    chain("earlier")
+    await send({"type": "lifespan.startup.complete"})
+    chain("later")
+    await receive()
+    await send({"type": "lifespan.shutdown.complete"})
+"""
+
+
+def test_server_drains_between_other_handlers_and_each_runs_once(scene):
+    offers = f"OfferedApp(OfferedApp(api, source, 'web', {scene.port}), source, 'web', {scene.port})"
+    (scene.directory / "app.py").write_text(f"{PRELUDE}{CHAINED_HANDLERS}app = {offers}")
+    process = scene.start("uvicorn", "app:app", "--port", str(scene.port))
+    scene.wait_for(2)
+    assert_drains(scene, process)
+    assert (scene.directory / "calls").read_text() == "later MainThread\nearlier MainThread\n"
+
+
+def test_fastapi_run_registers_a_wrapper_and_middleware_once_each(scene):
+    offers = f"""
+api.add_middleware(OfferedApp, source=source, name="other", port={scene.port})
+app = OfferedApp(api, source, "web", {scene.port})
+"""
+    (scene.directory / "app.py").write_text(f"{PRELUDE}{APPS['fastapi']}{offers}")
+    process = scene.start("fastapi", "run", "app.py", "--host", "127.0.0.1", "--port", str(scene.port))
+    scene.wait_for(1)
+    wait_until("the middleware has registered", lambda: len(scene.node.instances("other")) == 1, EXIT_S)
+    assert scene.http.get(URL).json() == process.pid
+
+
+@pytest.mark.parametrize("server", ["uvicorn", pytest.param("hypercorn", marks=pytest.mark.long)])
+def test_typo_in_a_middleware_stops_the_server(scene, server):
+    changes = scene.node.watch(timeout=0, kinds="service")
+    scene.serve("typo", server=server).wait(EXIT_S)
+    assert "unexpected keyword argument 'minimum'" in (scene.directory / "log").read_text()
+    assert next(changes) is None
 
 
 def test_offer_waits_for_the_port_and_for_an_agent_that_has_lost_its_data(scene):
