@@ -49,12 +49,15 @@ def require_sync(request: Request, catalog: CatalogView) -> None:
         MustWait: the node has not synced its catalog, and the request has not waited yet.
         Problem: it still has not, or is shutting down: 503 on the native routes, 500 in the dialects.
     """
-    reason = catalog.sync.unreadable_reason
-    if not reason:
-        return
-    if request.waited_s < SYNC_WAIT_S:
-        raise MustWait(partial(_wait_for_sync, request, catalog), SYNC_WAIT_S - request.waited_s)
-    raise _unavailable(request, reason)
+    wait_for_sync(request, catalog)
+    if reason := catalog.sync.unreadable_reason:
+        raise _unavailable(request, reason)
+
+
+def wait_for_sync(request: Request, catalog: CatalogView) -> None:
+    """Raise `MustWait` as `require_sync` does, but return once the request has waited."""
+    if catalog.sync.unreadable_reason and request.waited_s < SYNC_WAIT_S:
+        raise MustWait(partial(_wait_until_readable, request, catalog), SYNC_WAIT_S - request.waited_s)
 
 
 def require_contact(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
@@ -113,7 +116,7 @@ def _unavailable(request: Request, reason: str) -> Problem:
     return Problem(500, "CATALOG_UNAVAILABLE", NO_LEADER)
 
 
-async def _wait_for_sync(request: Request, catalog: CatalogView) -> None:
+async def _wait_until_readable(request: Request, catalog: CatalogView) -> None:
     await catalog.sync.wait_readable()
     if catalog.sync.unreadable_reason:  # the node is shutting down
         request.waited_s = inf

@@ -204,7 +204,10 @@ class HttpClient:
         # A socket unit accepts connections before the agent runs. A TLS handshake would have waited for it.
         with connection.sock.dup() as peer:
             response = connection.getresponse()
-            if response.status not in (401, 403) or not self._token_for(peer):
+            if response.status not in (401, 403):
+                return response
+            self._find_new_token()
+            if not self._token_for(peer):
                 return response
         response.close()
         connection.close()
@@ -215,17 +218,21 @@ class HttpClient:
         """Return the token, unless it came from a data directory and the server is not that directory's agent."""
         if connection.sock is None and isinstance(self.token, DirectoryToken):
             connection.connect()
+        with contextlib.suppress(ClientError):  # the request may not need the token; if it does, the error comes then
+            self._find_new_token()
         token = self._token_for(connection.sock)
         self._is_token_withheld = token != self.token
         return token
+
+    def _find_new_token(self) -> None:
+        """Read a token that was missing. An agent creates the file at its first start, which may be after ours."""
+        if isinstance(self.token, DirectoryToken) and not self.token:
+            self.token = read_directory_token(self.token.file, is_named=False)
 
     def _token_for(self, peer: socket.socket) -> str:
         token = self.token
         if not isinstance(token, DirectoryToken):
             return token
-        if not token:  # an agent creates the file at its first start, which may be later than this client's
-            token = read_directory_token(token.file, is_named=False)
-            self.token = token
         return token if token and token.belongs_to(peer) else ""
 
     @contextlib.contextmanager

@@ -12,6 +12,9 @@ from shoal.discovery.offer import Offer
 if TYPE_CHECKING:
     from shoal.embedding.bridge import Bridge
 
+WRAPPERS_MAX = 16
+"""How many wrappers are searched for a FastAPI app. By convention, each keeps the next one in `app`."""
+
 
 class OfferedApp:
     """An ASGI app that is registered as a service while its server accepts connections.
@@ -60,10 +63,12 @@ class OfferedApp:
     def _install_as_middleware(self) -> None:
         """Get inside the wrapped app, because `fastapi run` serves only a `FastAPI`, and passes over any wrapper."""
         inner = self.app
-        while isinstance(inner, OfferedApp):
-            inner = inner.app
-        if add_middleware := getattr(inner, "add_middleware", None):
-            add_middleware(lambda app: partial(self._handle, app))
+        for _ in range(WRAPPERS_MAX):
+            if add_middleware := getattr(inner, "add_middleware", None):
+                add_middleware(lambda app: partial(self._handle, app))
+                return
+            inner = getattr(inner, "app", inner)
+        self._offer._report("may not be registered: `fastapi run` skips wrappers, and no FastAPI app was found inside")
 
 
 def _is_fastapi_command() -> bool:

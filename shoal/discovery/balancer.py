@@ -14,7 +14,7 @@ load stays spread even if all endpoints are failing.
 
 Independent random picks now and then give one server of four 45 of 100 consecutive requests, and far more often when
 another is ejected. First attempts therefore follow the golden ratio sequence, which keeps every run of requests within
-a few of the weights. Unlike round robin, it has no period that a caller's own pattern of requests could match.
+a few of the weights. Unlike round robin, it has no exact period, so a caller's own pattern sticks to no server.
 """
 
 import time
@@ -100,6 +100,12 @@ class Balancer:
         """Choose an endpoint only as a last resort for a while. One that is not listed is ignored."""
         if endpoint in self._table.weights:
             self._avoided_until[endpoint] = self._clock() + AVOID_S
+
+    def record_connected(self, endpoint: Endpoint, sent_at: float) -> None:
+        """Stop avoiding an endpoint that has accepted a request. One sent before the refusal proves nothing."""
+        avoided_at = self._avoided_until.get(endpoint, sent_at) - AVOID_S
+        if avoided_at < sent_at:
+            self._avoided_until.pop(endpoint, None)
 
     def record_response(self, endpoint: Endpoint) -> None:
         """Record a response, which refutes the weak evidence against its endpoint."""

@@ -3,11 +3,12 @@
 With several workers, the supervisor or a busy worker keeps the listening socket open after the others have stopped.
 A caller that still has the old list would connect, wait in the backlog, and then be reset.
 
-So the first SIGTERM only starts a thread, which withdraws the services, pauses, and sends the signal again. The second
-one reaches the server's handler. That handler may have been wrapped by any library, and this way it still runs as it
-expects to: once, in the main thread, and as the installed handler.
+So SIGTERM only starts a thread, which withdraws the services, pauses, and then has the main thread call the server's
+handler. That handler may have been wrapped by any library, and this way it still runs as it expects to: once, in the
+main thread, and as the installed handler.
 """
 
+import asyncio
 import os
 import signal
 import sys
@@ -15,6 +16,7 @@ import threading
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from types import FrameType
 
 from shoal.discovery.os_thread import Flag, start_thread
@@ -24,7 +26,7 @@ Handler = Callable[[int, FrameType | None], object]
 DRAIN_S = 1.0
 """Enough for the withdrawal to reach the callers in other datacenters too."""
 SERVER_MODULES = frozenset({"uvicorn.server", "uvicorn.lifespan.on", "gunicorn.arbiter"})
-"""They define the servers' handlers, or call the program once those handlers are installed."""
+"""They define the servers' handlers, or are on the stack when a server starts the app with its handlers installed."""
 EVENT_LOOP_PACKAGES = ("asyncio.", "uvloop.", "trio.")
 """An event loop learns of a signal through a wakeup descriptor, so delaying its handler would delay nothing."""
 
@@ -94,11 +96,11 @@ class _Drain:
         installed = signal.getsignal(signal.SIGTERM)
         if callable(installed) and installed is not self:
             # A library has wrapped this handler. It has seen the signal, and might take a second one as an order to
-            # exit at once. Bypassing it is impossible only if it calls this handler from another thread.
+            # exit at once, so it is taken out for now. That fails if it has called this handler from another thread.
             with suppress(ValueError):
                 signal.signal(signal.SIGTERM, self)
                 self._handler_afterwards = installed
-        start_thread(self._drain, "shoal drain")
+        start_thread(partial(self._drain, _running_loop()), "shoal drain")
 
     def _uninstall(self) -> None:
         """Put the server's handler back. sse-starlette finds the server through it, to learn when to end streams."""
@@ -106,7 +108,7 @@ class _Drain:
         if is_installed:
             signal.signal(signal.SIGTERM, self._handler_afterwards)
 
-    def _drain(self) -> None:
+    def _drain(self, loop: asyncio.AbstractEventLoop | None) -> None:
         installed = signal.getsignal(signal.SIGTERM)
         try:
             for withdraw in self.withdrawals:
@@ -116,4 +118,22 @@ class _Drain:
             self._is_over = True
             # If the server has stopped meanwhile and removed its handler, the signal would kill the program.
             if signal.getsignal(signal.SIGTERM) is installed:
-                os.kill(self.pid, signal.SIGTERM)
+                self._resume(loop)
+
+    def _resume(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        """Call this handler in the main thread. A real signal would also reach the loop's own handler again."""
+        if loop is None:
+            os.kill(self.pid, signal.SIGTERM)
+            return
+        with suppress(RuntimeError):  # the loop has closed, so the server has stopped
+            loop.call_soon_threadsafe(self, signal.SIGTERM, None)
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    """Return the event loop of the main thread, if this is that thread and it runs one."""
+    if threading.current_thread() is not threading.main_thread():
+        return None
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None

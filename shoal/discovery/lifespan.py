@@ -73,7 +73,7 @@ class Lifespan:
             if declines_lifespan(error):
                 _log.debug("the app does not support the lifespan protocol", exc_info=True)
             else:
-                self._offer._report(f"is offered on the assumption that this only declines the lifespan\n{details}")
+                self._offer._report(f"is offered, assuming that this error means that it has no lifespan\n{details}")
 
     async def _stand_in(self) -> None:
         if not self._has_received:

@@ -25,6 +25,8 @@ CONNECT_TIMEOUTS_MAX = 5
 """A caller that is cut off from all instances gives up after this many."""
 REPEATS_MAX = 2
 """A request that crashes servers must not crash them all."""
+CAUSES_MAX = 8
+"""How far a chain of errors is followed. It may have a cycle."""
 ORIGINS_MAX = 1_024
 BUFFERED_SIZE_MAX = 64 * 1024
 """A smaller response to a safe request is read at once, so that it is repeated if the server dies halfway."""
@@ -86,6 +88,7 @@ class Route:
     def record_response(self) -> None:
         """Record that the attempt has got a response, whatever its status."""
         if self._endpoint is not None:
+            self._balancer.record_connected(self._endpoint, self._sent_at)
             self._balancer.record_response(self._endpoint)
 
     def retry_or_raise(self, error: Exception) -> None:
@@ -175,20 +178,20 @@ def _origin(library: ModuleType, scheme: str, host: str, port: int | None) -> An
         raise library.ConnectError(str(error)) from error
 
 
-def _describe(error: BaseException) -> str:
+def _describe(error: BaseException, depth: int = CAUSES_MAX) -> str:
     """Return the first message in a chain of errors. Under Trio, only the innermost says why TLS has failed."""
     cause = error.__cause__ or error.__context__
-    if str(error) or cause is None or not isinstance(cause, Exception):
+    if str(error) or not depth or not isinstance(cause, Exception):
         return str(error) or type(error).__name__
-    return _describe(cause)
+    return _describe(cause, depth - 1)
 
 
-def _is_local(error: BaseException | None) -> bool:
+def _is_local(error: BaseException | None, depth: int = CAUSES_MAX) -> bool:
     """Return whether a chain of errors blames this host. The async libraries group the errors of their attempts."""
-    if error is None:
+    if error is None or not depth:
         return False
-    if isinstance(error, OSError) and error.errno in LOCAL_ERRNOS:
-        return True
+    if isinstance(error, OSError) and error.errno:  # its context is whatever error the caller was handling
+        return error.errno in LOCAL_ERRNOS
     if isinstance(error, BaseExceptionGroup):
-        return any(map(_is_local, error.exceptions))
-    return _is_local(error.__cause__ or error.__context__)
+        return any(_is_local(one, depth - 1) for one in error.exceptions)
+    return _is_local(error.__cause__ or error.__context__, depth - 1)

@@ -4,7 +4,7 @@ A member signs the services and checks that it offers, so they can only be regis
 
 A write that builds on existing entries waits for the first catalog sync, like a read. Before that, a deregistration
 would find nothing to remove. If it finds nothing in a partial view, it fails, and so does every write on a node that
-has left.
+has left. A complete registration waits too, but then succeeds in any case.
 """
 
 from dataclasses import replace
@@ -18,7 +18,7 @@ from shoal.api.consul.request import body_fields
 from shoal.api.facade import Coordinate
 from shoal.api.facade.errors import CatalogUnavailable, MemberNamed
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_sync, wait_for_returned_peers
+from shoal.api.http.blocking import require_sync, wait_for_returned_peers, wait_for_sync
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
@@ -72,6 +72,8 @@ class ExternalRoutes(Handlers):
         named_services = {check.service_id for check in checks} - {"", service.id or service.name if service else ""}
         if named_services or not replace_node:
             require_sync(request, self._facade.catalog)
+        # Before the first sync, it could not replace an existing entry, and both would be listed for a moment.
+        wait_for_sync(request, self._facade.catalog)
         try:
             await self._facade.external.register(node, service, checks, replace_node=replace_node)
         except MemberNamed:

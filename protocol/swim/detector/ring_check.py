@@ -58,7 +58,7 @@ class RingCheck:
         self._unsent: deque[MemberId] = deque(maxlen=REPAIRS_MAX)
 
     def handle_suspected(self, now: float, id: MemberId) -> None:
-        """Schedule a walk if a new suspect may be one of several silent hosts, or has exited together with its relays."""
+        """Schedule a walk if a new suspect may be one of several silent hosts, or has exited with its relays."""
         context = self._context
         suspicion = self._suspicions.suspicion(id)
         self._unsent.append(id)

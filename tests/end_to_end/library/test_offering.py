@@ -314,6 +314,31 @@ def test_server_drains_between_other_handlers_and_each_runs_once(scene):
     assert (scene.directory / "calls").read_text() == "later MainThread\nearlier MainThread\n"
 
 
+LOOP_HANDLER = """
+import signal, uvicorn
+async def main():
+    received = []
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, received.append, None)
+    async def api(scope, receive, send):
+        await receive()
+        await send({{"type": "lifespan.startup.complete"}})
+        await receive()
+        open("calls", "w").write(str(len(received)))
+        await send({{"type": "lifespan.shutdown.complete"}})
+    await uvicorn.Server(uvicorn.Config(OfferedApp(api, source, "web", {port}), port={port})).serve()
+asyncio.run(main())
+"""
+
+
+def test_event_loop_sees_one_signal_during_a_drain(scene):
+    """Many programs take a second one as an order to exit at once."""
+    (scene.directory / "main.py").write_text(PRELUDE + LOOP_HANDLER.format(port=scene.port))
+    process = scene.start("main")
+    scene.wait_for(1)
+    assert_drains(scene, process)
+    assert (scene.directory / "calls").read_text() == "1"
+
+
 def test_fastapi_run_registers_a_wrapper_and_middleware_once_each(scene):
     offers = f"""
 api.add_middleware(OfferedApp, source=source, name="other", port={scene.port})

@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.cli.root import shoal
-from shoal.client import AsyncClient, Client, RefusedError, local_agent, token_file
+from shoal.client import AsyncClient, Client, ClientError, RefusedError, local_agent, token_file
 from shoal.node.storage.lock import DirectoryLock
 from shoal.simulations.processes.agent_process import AgentProcess
 from tests.shoal.cli.fake_agent import serve
@@ -107,5 +107,16 @@ def test_client_without_a_readable_token_is_refused_once(stranger, tmp_path):
     lock = DirectoryLock.acquire(tmp_path)
     with pytest.raises(RefusedError, match="requires a token"):
         Client.from_environ({"SHOAL_DATA_DIR": str(tmp_path)}).get(KEYS)
+    lock.release()
+    assert len(stranger.asked) == 1
+
+
+def test_exposed_token_that_appears_later_fails_only_requests_that_need_one(stranger, tmp_path):
+    lock = DirectoryLock.acquire(tmp_path)
+    client = Client.from_environ({"SHOAL_DATA_DIR": str(tmp_path)})
+    (tmp_path / "admin.token").write_text("secret")
+    (tmp_path / "admin.token").chmod(0o644)
+    with pytest.raises(ClientError, match="other users"):
+        client.get(KEYS)
     lock.release()
     assert len(stranger.asked) == 1

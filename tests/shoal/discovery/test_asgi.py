@@ -1,6 +1,8 @@
 """`OfferedApp` tells an app that is broken from one without a lifespan, and never leaves its server waiting."""
 
+import os
 import socket
+import sys
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -86,6 +88,15 @@ async def builds_lazily(scope, receive, send):
     GZipMiddleware(None, minimum=1)
 
 
+async def reads_the_environment(scope, receive, send):
+    return os.environ["NO_SUCH_VARIABLE"]
+
+
+class WithoutCall:
+    def __init__(self, app):
+        self.app = app
+
+
 async def fails_in_a_task(scope, receive, send):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(builds_lazily, scope, receive, send)
@@ -100,15 +111,25 @@ async def fails_in_a_task(scope, receive, send):
         (imports_lazily, "no_such_module"),
         (builds_lazily, "minimum"),
         (fails_in_a_task, "minimum"),
+        (with_middleware(WithoutCall), "not callable"),
+        (reads_the_environment, "NO_SUCH_VARIABLE"),
     ],
 )
 async def test_broken_app_fails_the_startup(offer, started, app, shown):
     server = Server()
-    with pytest.raises((TypeError, ValueError, ImportError, ExceptionGroup)):
+    with pytest.raises((TypeError, ValueError, ImportError, KeyError, ExceptionGroup)):
         await server.run(offer(app))
     assert server.types == FAILED
     assert shown in server.sent[0]["message"]
     assert not started
+
+
+async def test_fastapi_command_finds_the_app_inside_other_wrappers(offer, started, monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["fastapi", "run"])
+    api = FastAPI()
+    offer(GZipMiddleware(api))
+    await Server().run(api)
+    assert started
 
 
 def raising(error):
@@ -130,6 +151,17 @@ async def responds(scope, receive, send):
     await send({"type": "http.response.start", "status": 200})
 
 
+async def unpacks_the_scope(scope, receive, send):
+    def route(method, path, **_):
+        pass
+
+    route(**scope)
+
+
+async def imports_by_type(scope, receive, send):
+    __import__(f"handlers_{scope['type']}")
+
+
 def only_for_http(app):
     async def middleware(scope, receive, send):
         Request(scope)
@@ -143,6 +175,8 @@ def only_for_http(app):
         returns,
         reads_and_returns,
         responds,
+        unpacks_the_scope,
+        imports_by_type,
         raising(AssertionError()),
         raising(KeyError("path")),
         raising(NotImplementedError()),

@@ -133,3 +133,15 @@ def test_ejected_endpoint_precedes_an_avoided_one_and_is_forgiven_when_it_return
     traffic.balancer.update([(usable, 1)])
     traffic.balancer.update([(one, 1) for one in traffic.endpoints])
     assert set(traffic.send(10)) == {0, 1, 2}
+
+
+def test_avoided_server_that_responds_again_gets_its_share():
+    traffic = Traffic([1, 1], SEQUENTIAL)
+    first, second = traffic.endpoints
+    traffic.balancer.avoid(first)
+    traffic.now += AVOID_S / 2
+    traffic.balancer.avoid(second)
+    traffic.now += 1
+    traffic.balancer.record_connected(second, sent_at=traffic.now)
+    traffic.now += AVOID_S / 2
+    assert set(traffic.send(10)) == {0, 1}

@@ -124,3 +124,15 @@ def test_agent_that_stops_for_good_is_reported_once_and_in_errors(cluster, sourc
         server.close()
         with pytest.raises(httpx.ConnectError, match="the list may be outdated"):
             http.get(URL)
+
+
+def test_error_that_the_caller_is_handling_does_not_change_a_retry(cluster, serve, add_dead):
+    """It becomes the context of the transport's own errors."""
+    serve()
+    add_dead()
+    error = ValueError()
+    with httpx.Client(transport=Transport(cluster)) as http:
+        try:
+            raise error from error
+        except ValueError:
+            assert [http.get(URL).status_code for _ in range(10)] == [200] * 10

@@ -30,6 +30,20 @@ async def resolves(machine, service="db"):
     return bool((await machine.dig(f"{service}.service.consul")).records)
 
 
+@simulated(nodes=1)
+async def test_registration_just_before_the_first_sync_replaces_the_entry_at_once(cluster):
+    n1 = cluster["n1"]
+    await register(n1)
+    cluster.links.split("n1")
+    newcomer = await cluster.add()
+    cluster.links.heal()
+    assert (await register(newcomer, DB | {"Address": "192.0.2.2"})).status == 200
+    for _ in range(60):
+        assert len((await n1.dig("db.service.consul")).records) == 1
+        await trio.sleep(0.05)
+    assert "192.0.2.2" in str(await n1.dig("db.service.consul"))
+
+
 async def cut_off(cluster, how):
     """Return a machine that gets none of the writes made through n1 from now on."""
     if how in ("waiting", "unjoined"):
