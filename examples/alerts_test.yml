@@ -203,10 +203,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: shoal, severity: warning}
             exp_annotations:
-              summary: "The catalog has reached 80% of its limit"
+              summary: "The catalog is full or nearly full"
               runbook: >-
-                Deregister services or checks, or split the cluster. At the limit, nodes drop instances and return
-                errors for unknown names.
+                `shoal status` says which limit is near. Deregister services or checks, or split the cluster: at the
+                limit, nodes drop instances and return errors for unknown names. If finished jobs fill the table of
+                lost services, run `shoal expect` with `--never` for them.
       - {eval_time: 6m, alertname: ShoalTokenExpires, exp_alerts: []}
       - eval_time: 80m
         alertname: ShoalTokenExpires
