@@ -73,6 +73,13 @@ class Maintenance:
         return member.is_in_maintenance and not member.has_process and is_in_time and not has_namesake
 
 
+def has_missed_maintenance(node: Observer, view: View) -> bool:
+    """Return whether a node lists a member as failed, and may not know that it is in maintenance."""
+    failed = {id for id, listed in view.members.items() if listed.status == "failed"}
+    unseen = (member for member in node.others if member.is_in_maintenance and member not in node.saw_maintenance_at)
+    return any(member.id in failed for member in unseen)
+
+
 def _blames(finding: Any, names: set[str], services: set[str]) -> bool:
     """Return whether a finding reports the absence of some of these members or services."""
     match finding["kind"]:

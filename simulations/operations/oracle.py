@@ -46,7 +46,7 @@ from shoal.simulations.operations.lateness import Lateness, is_behind
 from shoal.simulations.operations.ledger import Ledger
 from shoal.simulations.operations.lone_restart import excuse_lone_restart
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
-from shoal.simulations.operations.maintenance import Maintenance
+from shoal.simulations.operations.maintenance import Maintenance, has_missed_maintenance
 from shoal.simulations.operations.observer import Observer
 from shoal.simulations.operations.staleness import find_stale, find_stale_instances
 from shoal.simulations.operations.truth import Member
@@ -481,7 +481,8 @@ class Oracle:
         is_nearly_full = node.catalog_use()[0] >= bounds.WARNING_SHARE
         if is_quiet and is_nearly_full and all(one["kind"] != "catalog-full" for one in status["findings"]):
             yield "catalog/unwarned", "status does not warn that the catalog is nearly full"
-        if is_quiet and not problem and self._has_converged(node, asked_at):
+        is_well = not problem and not has_missed_maintenance(node, node.view)
+        if is_quiet and is_well and self._has_converged(node, asked_at):
             for finding in status["findings"]:
                 if not self._is_true_finding(node, finding, asked_at):
                     yield "true-status/unhealthy", f"nothing is wrong, but status says: {finding['summary']}"

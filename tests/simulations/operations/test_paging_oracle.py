@@ -51,6 +51,11 @@ def test_drill_ends_maintenance_and_pages_once_for_a_service_that_is_expected_an
     assert result.counts["services in drills"] == 2  # web in the whole cluster, and svc-n2
 
 
+@pytest.mark.slow
+def test_finding_is_true_if_no_node_can_know_of_the_maintenance():
+    assert not run("local 4; split n4; enter-maintenance n4; wait 60").violations
+
+
 @pytest.mark.parametrize(
     ("settings", "possible"),
     [
