@@ -8,7 +8,6 @@ handler. That handler may have been wrapped by any library, and this way it stil
 main thread, and as the installed handler.
 """
 
-import asyncio
 import os
 import signal
 import sys
@@ -16,10 +15,13 @@ import threading
 import traceback
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from types import FrameType
+from typing import TYPE_CHECKING
 
 from shoal.discovery.os_thread import Flag, start_thread
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
 
 Handler = Callable[[int, FrameType | None], object]
 
@@ -79,6 +81,7 @@ class _Drain:
         self.withdrawals = [withdraw]
         self._stop_server = stop_server
         self._handler_afterwards = stop_server
+        self._loop = _calling_loop()
         self._has_begun = False
         self._is_over = False
 
@@ -100,7 +103,7 @@ class _Drain:
             with suppress(ValueError):
                 signal.signal(signal.SIGTERM, self)
                 self._handler_afterwards = installed
-        start_thread(partial(self._drain, _running_loop()), "shoal drain")
+        start_thread(self._drain, "shoal drain")
 
     def _uninstall(self) -> None:
         """Put the server's handler back. sse-starlette finds the server through it, to learn when to end streams."""
@@ -108,7 +111,7 @@ class _Drain:
         if is_installed:
             signal.signal(signal.SIGTERM, self._handler_afterwards)
 
-    def _drain(self, loop: asyncio.AbstractEventLoop | None) -> None:
+    def _drain(self) -> None:
         installed = signal.getsignal(signal.SIGTERM)
         try:
             for withdraw in self.withdrawals:
@@ -118,22 +121,24 @@ class _Drain:
             self._is_over = True
             # If the server has stopped meanwhile and removed its handler, the signal would kill the program.
             if signal.getsignal(signal.SIGTERM) is installed:
-                self._resume(loop)
+                self._resume()
 
-    def _resume(self, loop: asyncio.AbstractEventLoop | None) -> None:
+    def _resume(self) -> None:
         """Call this handler in the main thread. A real signal would also reach the loop's own handler again."""
-        if loop is None:
+        if self._loop is None:
             os.kill(self.pid, signal.SIGTERM)
             return
         with suppress(RuntimeError):  # the loop has closed, so the server has stopped
-            loop.call_soon_threadsafe(self, signal.SIGTERM, None)
+            self._loop.call_soon_threadsafe(self, signal.SIGTERM, None)
 
 
-def _running_loop() -> asyncio.AbstractEventLoop | None:
-    """Return the event loop of the main thread, if this is that thread and it runs one."""
-    if threading.current_thread() is not threading.main_thread():
-        return None
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
+def _calling_loop() -> "AbstractEventLoop | None":
+    """Return the event loop of the calling task, if there is one.
+
+    A running loop is not enough. Under gevent, that of gunicorn's control socket seems to run in the main thread.
+    """
+    task = None
+    if asyncio := sys.modules.get("asyncio"):
+        with suppress(RuntimeError):  # no loop is running
+            task = asyncio.current_task()
+    return None if task is None else task.get_loop()
