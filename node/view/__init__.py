@@ -1,8 +1,18 @@
 """What this node knows of its cluster, and how far that can be trusted.
 
-Read `protocol.swim.peer_table` first: it is the model. `peer_feed` feeds it, `completeness` tells the front ends its
-result, and `fact_count` publishes what peers need for theirs. `member_list` stores the members with their states, and
-`entry` combines a stored member with the engine's. `witnesses` finds the stored members that the cluster has removed,
-using `missing_fact` and `gaps`. `datacenters` narrows a partial view to the datacenters that it concerns, and
-`datacenter_links` measures whether this node can reach each of the others.
+Every node serves lookups from its own copy of the member list and the catalog, which is its *view*. A node that has
+just started, or whose network is broken, lacks services that exist. This package detects that, so that the front ends
+can return an error instead of a wrong result. It also keeps the member list across a restart, which tells a restarted
+node whose services it still has to wait for.
+
+Read `protocol.swim.peer_table` first. It is the state machine that this package drives. Then read in this order:
+
+    peer_feed           turns the engine's effects into inputs of the state machine
+    completeness        tells the front ends what they may serve
+    datacenters         finds the datacenters that can be trusted although the view is partial
+    fact_count          publishes what peers need in order to judge their own views
+    member_list         stores the members, and remembers them after a restart
+    entry               combines a member's stored history with what the engine knows
+    witnesses           finds the remembered members that the cluster has removed, using missing_fact and gaps
+    datacenter_links    measures whether this node can reach each other datacenter
 """

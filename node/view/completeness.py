@@ -1,13 +1,23 @@
-"""Tells every front end what it may serve.
+"""Tells every front end whether it may serve a result, or must return an error because the result may be wrong.
 
-The catalog lives in memory, so a node starts with its own services only. A load balancer that read it then would drop
-every other route. Front ends therefore serve cluster-wide reads only while `is_readable`. While `cut_off_reason` is
-set, they serve what they have, and return an error in place of an empty result, after `wait_for_returned_peers`.
+A load balancer keeps its routes when a lookup fails, but drops them when a lookup succeeds without them. Suppose that
+host B runs the service `web`, and a load balancer reads the catalog from host A. When A restarts, it lacks B's services
+until it has synced. When A's firewall breaks, it declares B failed. In both cases `web` works, and A must not report
+that it has no healthy instance.
 
-A result need not be empty to be wrong. A node behind a broken firewall lists its own services, and shows every other
-instance as critical, so a load balancer would drop routes that work. `may_lack_members` tells the Consul and Nomad APIs
-when to fail such results too. It is about whole members, and about trouble that may be this node's own. A late change,
-a newcomer's late facts and a full catalog make every node's view partial at once, and must not fail every node's lists.
+`peer_feed` reports the state of the node's knowledge as a `View`. The view is *partial* while some peers are *in
+doubt*. A peer is in doubt if this node awaits its facts, or if it failed in a *large loss*: more than half of the
+members went silent together, so the fault may be this node's own. Front ends apply three checks:
+
+* `is_readable` is false while a starting node waits for its first sync, and once the node has left in order to exit. No
+  cluster-wide read is served then.
+* `cut_off_reason` is set while the view is partial, or the node is isolated or has not found its cluster. Front ends
+  serve what they have, but return an error in place of an empty result, after `wait_for_returned_peers`.
+* `may_lack_members` tells the Consul and Nomad APIs to fail a list even if it is not empty. Behind its broken firewall,
+  A still lists its own services, and the load balancer would drop all others.
+
+The last check covers only whole members, and trouble that may be this node's own. A late change, a newcomer's late
+facts and a full catalog make every node's view partial at once, and must not fail the lists of every node.
 """
 
 import logging
@@ -64,7 +74,8 @@ class Completeness:
         self._reported_trust = self._trust
         self._changed = trio.Event()
         self._out_of_touch_until = -inf
-        """The end of the latest period without contact to the cluster. It is infinite while the end is not known."""
+        """When this node was last *out of touch*: starting, doubting a large loss, or missing all its peers after a
+        restart. It is infinite while the end of that period is not known."""
 
     @property
     def is_readable(self) -> bool:
@@ -103,6 +114,7 @@ class Completeness:
         is_partial = self.is_partial if datacenter is None else self.is_partial_in(datacenter)
         if is_partial and (self.view is View.ISOLATED or not self._has_found_cluster):
             return True
+        # These members count even if the view is complete.
         members = [entry.member for entry in self._missing_since_start()]
         if is_partial:
             doubted = [self._members.known(id) for id in self._doubted_as_a_whole()]
@@ -120,21 +132,28 @@ class Completeness:
 
     @property
     def _has_found_cluster(self) -> bool:
+        """False while this node is joining, or is *provisional*: its peers may all be newcomers like itself."""
         return self._peers.first_sync is not FirstSync.JOINING and not self._peers.is_provisional
 
     def _doubted_as_a_whole(self) -> list[MemberId]:
-        """Return the peers of a large loss, and those whose facts have not arrived since this node was out of touch."""
+        """Return the peers of a large loss, and those whose facts have not arrived since this node was out of touch.
+
+        A wait that began later is left out. This node was in contact with the cluster then, so the peer's facts are
+        probably late on other nodes too.
+        """
         lost = self._peers.ids(SILENT) if self._peers.doubts_loss else []
         awaited = self._peers.awaited_by(self._out_of_touch_until)
-        if self._membership.facts.is_full:  # no sync would end the wait for a live member
+        # A full catalog drops facts, so no sync would end the wait for a live member.
+        if self._membership.facts.is_full:
             awaited = [id for id in awaited if not self._membership.is_live(id)]
         return lost + awaited
 
     def _missing_since_start(self) -> list[ListEntry]:
         """Return the remembered members whose silence a restarted node still doubts, if it has no live peer.
 
-        A single silent peer is no large loss, so the view is complete. But this node has not seen that peer fail, and
-        has lost its services in the restart. The doubt counts from that restart.
+        Suppose that A and B are the whole cluster, and A restarts and gets no response from B. One silent peer is not a
+        large loss, so A's view becomes complete. But A never saw B fail, and has lost B's services in the restart. A
+        therefore doubts B's failure for as long as it would doubt a large loss, counted from the restart.
         """
         if self._membership.live_count > 1:
             return []
@@ -167,7 +186,10 @@ class Completeness:
 
     @property
     def unready_reason(self) -> str:
-        """Why a starting node is not ready yet. Doubt is no reason, since its clients may be cut off too."""
+        """Why a starting node is not ready yet; empty if it is ready.
+
+        Peers in doubt do not make a node unready, because its clients may be cut off together with it.
+        """
         if self._peers.is_provisional:
             return NOT_SYNCED
         first_sync = self._peers.first_sync

@@ -1,4 +1,12 @@
-"""Narrows a partial view to the datacenters that it concerns, so that a site without its uplink can serve its own."""
+"""Finds the datacenters for which a node can trust its view, although the view as a whole is partial.
+
+Suppose that A and B are a small site, and its uplink fails. Most of the cluster goes silent, so A doubts those
+failures, and returns errors in place of empty results. But A still knows everything about its own site, and lookups
+that are limited to that site should keep working.
+
+A datacenter is therefore *trusted* if it has a live member, and no member whose facts are awaited or whose failure is
+in doubt. A node that has not found its cluster trusts none, because it does not know who their members are.
+"""
 
 from dataclasses import dataclass
 
@@ -55,11 +63,14 @@ class PeerDatacenters:
         peers = self._peers
         if view not in (View.PARTIAL, View.ISOLATED) or not self._knows_cluster or local is None:
             return frozenset()
-        if peers.is_released_early(now):  # a member elsewhere may have newer external nodes of this datacenter
+        # A restarted node serves reads early if it awaits only silent members of other datacenters. Those members may
+        # have newer external nodes of this datacenter, so no empty result is trusted until the usual wait is over.
+        if peers.is_released_early(now):
             return frozenset()
         # An isolated node hears nothing from the peers that still await their verdict, either.
         doubted_states = (*PRESENT, SILENT) if view is View.ISOLATED else peers.doubted_states
         doubted = set(map(self._names.get, peers.ids(*doubted_states)))
+        # A doubted peer whose datacenter is unknown could be in any of them.
         if None in doubted:
             return frozenset()
         live = filter(None, map(self._names.get, peers.ids(*PRESENT)))

@@ -1,4 +1,15 @@
-"""One member as users see it: the engine's row, combined with what this node saw in earlier runs."""
+"""One member as users see it: what the engine knows, combined with what this node saw before it restarted.
+
+The engine starts each *run* (each process of this node) with an empty member list, so everything looks new to it.
+Suppose that B failed on Monday, and A restarts on Tuesday, before B is reaped. A's engine learns of B from a peer,
+together with the accusations. It lists B as a suspect (`Member.listed_accused`), probes it, and declares it failed. It
+also logs a join for every healthy member. Users should see none of this: B has been failed since Monday, and nobody has
+joined.
+
+`combine` therefore merges the engine's member with the stored entry. If the engine only learns again what an earlier
+run knew, the original time stands, and nothing is added to the member's *evidence*, the log that `shoal explain`
+prints. A failure that happened while this node was down is dated from the cluster's first accusation.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, fields, replace
@@ -57,7 +68,7 @@ class ListEntry:
 
     @property
     def has_verdict(self) -> bool:
-        """Whether the member is gone, and not merely missing."""
+        """Whether the member is known to have failed or left, rather than just `MISSING` since a restart."""
         return self.is_gone and not (self.evidence and self.evidence[-1].event == MISSING)
 
     @property

@@ -1,7 +1,12 @@
-"""What a node publishes about its own view, so that its peers can judge theirs (`protocol.swim.members.coverage`).
+"""Publishes two facts about this node that its peers need in order to judge their own views.
 
-Its *count* marks the end of its restored services, and tells members of 0.4.0 how many facts to expect. Its *doubt*
-says that its view is incomplete, so that a sync with it proves nothing about third members.
+The *count* is the number of this node's facts. If A has no services of B, either B has none or they have not arrived
+yet. B publishes its first count after it has restored its services, so A knows that a copy without the count is
+incomplete (`protocol.swim.members.coverage`). Later changes are verified by the digest in each fact. Members of 0.4.0
+do not read digests, so the count is kept current while one of them is listed.
+
+The *doubt* says that this node's own view is incomplete. Suppose that A and B restart together, and sync with each
+other before either has heard from C. Without B's doubt, A could conclude from that sync that C has been removed.
 """
 
 from contextlib import suppress
@@ -47,7 +52,8 @@ class FactCounts:
         """The count that the last recount announced."""
         self._membership = driver.engine.membership
         self._readers: set[MemberId] = set()
-        """The members of 0.4.0. Only they need the count to follow changes, which adds a quarter to a deploy."""
+        """The members of 0.4.0, which need the count to follow every change. That adds a quarter to the cost of a
+        deploy, so it is not done without them."""
         driver.subscribe(self._on_members_changed, MembersChanged)
 
     # --- other members --------------------------------------------------------------------------

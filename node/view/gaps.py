@@ -1,12 +1,16 @@
-"""The periods in which members may have joined without this node's ever learning of them.
+"""The periods in which members may have joined without this node ever learning of them.
 
-A running cluster tells a node about every member, live or failed. One that has restarted as a whole cannot, because its
-members only remember the others. So each start opens a *gap*. It begins when the member list was last stored, or at the
-epoch if there is none, and ends at the start. That covers a newcomer that joined the survivors, a wiped seed that
-founded a new cluster, a node that left and rejoined, and one with an outdated list.
+`witnesses` concludes that a member was removed if a peer neither lists it nor misses it. That is wrong if the peer has
+never heard of the member. Suppose that A and M lose power, only A comes back, and then a new host B joins. A remembers
+M, but does not gossip remembered members, so B knows nothing of M. B has to recognize that it cannot speak about M.
 
-`witnesses` decides when a gap is closed. It is stored until then, so that a restart does not turn its owner into a
-witness. It also closes after `reap_after`, when a running cluster would have reaped the member.
+Each start therefore opens a *gap*. It begins when the member list was last stored, or at the epoch if there is none,
+and ends at the start. A member's ID contains its creation time, so B can see that M was created in B's gap. The same
+rule covers a wiped seed that founded a new cluster, a node that left and rejoined, and one with an outdated list.
+
+`witnesses` closes a gap once a peer that was created before its end misses nobody. The gap is stored until then, so
+that another restart does not turn B into a witness. It also closes after `reap_after`, when a running cluster would
+have reaped the member.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,9 +1,21 @@
 """The member list as users see it, which survives a restart together with each member's `PeerState`.
 
-The engine starts with an empty list, because stored statements may be stale and must not be gossiped. A stored member
-that the engine does not list is *remembered*. One that had failed or left is shown at once. One that was live is shown
-as failed when its timeouts have passed. It stays until it is reaped, pruned, revoked or replaced, or until a sync
-shows that the cluster has removed it (`drop_removed` and `witnesses`).
+The engine starts with an empty list, because stored statements may be stale: gossiping them could bring back a member
+that the cluster has removed. But a restart must not hide a failure. Suppose that A and B lose power, and only A comes
+back. A's engine never hears of B, yet A should wait for B's services, and then show B as failed.
+
+This module therefore keeps the stored list outside the engine. A stored member that the engine does not list is
+*remembered*:
+
+* If it had failed or left, it is shown at once.
+* If it was live, it is *awaited*. It is not shown until it has had the time to respond, and is then shown as failed.
+
+Once the engine lists the member again, only its stored history is used (`entry`). Otherwise it stays remembered until
+it is reaped, pruned, revoked or replaced, or until a sync shows that the cluster removed it while this node was down. A
+peer that has kept running shows that by not listing it (`drop_removed`). If all peers have restarted too, it takes a
+*witness*: a peer that would remember the member, and does not (`witnesses`).
+
+`Driver.perform([])` appears wherever remembered members change. It makes the driver report them in a `MembersChanged`.
 """
 
 import logging
@@ -32,13 +44,14 @@ from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 SAVE_DELAY_S: Final = 5.0
 """How long updates are collected for one write. Joins, returns, leaves and maintenance are written at once."""
 VERDICT_DELAY_S: Final = 0.5
-"""The same for failures. Handlers get a failure again if a crash loses it, but those of a rack should share writes."""
+"""How long failures are collected, so that those of a whole rack share a write. It is short, because event handlers get
+a failure a second time if this node crashes before it is stored."""
 
 _log = logging.getLogger("shoal.node")
 
 
 class _Summary(NamedTuple):
-    """What decides how a start treats a member."""
+    """The stored properties of a member that decide how the next run treats it."""
 
     status: Status
     state: PeerState
@@ -141,7 +154,11 @@ class MemberList:
         return member.name if holder == member.id else suffixed_name(member)
 
     def is_news(self, change: Change) -> bool:
-        """Return False if the engine is only verifying a failure that users knew of, or of a member they never saw."""
+        """Return whether a change should be published on the event bus.
+
+        The engine verifies each failed member that a peer tells it about, which yields a suspicion and a verdict. Those
+        are not news if an earlier run had reported that failure, or if this node never knew the member.
+        """
         member = self._membership.get(change.id)
         past = self._past.get(change.id)
         is_verifying = change.cause is Cause.LISTED_ACCUSED or (
@@ -164,6 +181,7 @@ class MemberList:
         clock, rows = self._state.pop_members()
         stopped_at = 0.0 if clock is None else clock.at
         down_s = 0.0 if clock is None else clock.age_s()
+        # Stored times are on the previous run's clock. Subtracting this offset moves them to the current one.
         offset_s = stopped_at + down_s - now
         self._expire_at = now
 
@@ -175,7 +193,9 @@ class MemberList:
                 _log.warning("the stored history of member %s is damaged and was discarded", format_ulid(id))
             else:
                 if clock is not None and not clock.is_from_this_boot():
-                    entry.member.gone_at += down_s  # the wall clock may be wrong, so this downtime must not reap anyone
+                    # After a reboot, only the wall clock can measure the downtime. It may be wrong, so this downtime
+                    # does not count toward reaping a member.
+                    entry.member.gone_at += down_s
                 state = row.state or GONE
                 if is_member and self._is_current(entry, state):
                     states[id] = state
@@ -186,7 +206,8 @@ class MemberList:
         self.is_restored = is_member and clock is not None
         if self.is_restored and clock is not None:
             self._peers.start(now, states, FirstSync.RESTARTED)
-            before_creation = Gap(0, ulid_time_ms(self._context.own_id))  # an older release may have had it open
+            # An older release stores no gaps, so assume that this node may not know the members created before it.
+            before_creation = Gap(0, ulid_time_ms(self._context.own_id))
             self.gaps.restore([before_creation] if clock.gaps is None else clock.gaps, int(clock.unix_time * 1_000))
         else:
             self.gaps.start_over()
@@ -241,8 +262,9 @@ class MemberList:
     def _is_urgent(self, id: MemberId) -> bool:
         """Return whether a member has to be stored at once.
 
-        A failure can wait briefly, because a node that loses it in a crash awaits the member again. A member that is
-        stored as GONE, or not at all, would have its services denied.
+        That depends on the harm if a crash loses the write. After a lost failure, the next run only awaits the member
+        again. After a lost join or return, it would not await the member, and would report that its services do not
+        exist.
         """
         saved = self._saved.get(id)
         current = self._summarize(id)
@@ -271,7 +293,9 @@ class MemberList:
     def flush(self) -> None:
         """Queue a write of the members that have changed."""
         self._save_at = inf
-        if self._peers.is_provisional:  # a stored list would make the next run a member
+        # A provisional node may have met only other newcomers that the real cluster rejects. With a stored list, its
+        # next run would take them for its cluster.
+        if self._peers.is_provisional:
             self._unsaved.clear()
             return
         rows = {}
@@ -319,11 +343,13 @@ class MemberList:
         if self._release(member.id):
             past = self._past[member.id]
             self._past[member.id] = replace(past, is_resumed=past.member.record.start == member.record.start)
+            # If an earlier run saw this incarnation forced to leave, and a peer still has it as failed, repeat that.
             was_evicted = (past.member.incarnation, past.status) == (member.incarnation, Status.LEFT)
             if was_evicted and member.serf_status is Status.FAILED:
                 self.force_leave(member, prune=False)
         if member.listed_accused and (entry := self.get(member.id)):
             self._reported.update((member.id, one) for one in entry.evidence if one.event == REPORTED)
+        # A listed member replaces the remembered members that have its name.
         for id in list(self._names.ids(member.name)):
             if self._membership.get(id) is None:
                 self._reap(id, Status.LEFT, NOTES[Cause.REPLACED])
@@ -346,7 +372,11 @@ class MemberList:
                     self._reap(id, entry.status, REMOVED_NOTE)
 
     def drop_witnessed(self, ids: Collection[MemberId]) -> None:
-        """Drop remembered members that a witness does not miss. Those that may be booting get their time to respond."""
+        """Drop the remembered members that a witness shows to be removed.
+
+        One that is still awaited is only *written off*, and is dropped at its deadline. Its host may be booting, and a
+        mistaken witness must not make this node report that its services do not exist.
+        """
         failed = sorted(id for id in ids if self._past[id].is_gone)
         self.written_off.update(set(ids).difference(failed))
         self._peers.apply(self._driver.now, Input.ENDED, failed)  # their silence is explained

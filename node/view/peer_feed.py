@@ -1,4 +1,24 @@
-"""Feeds the `PeerTable` from the engine's effects, and reports the resulting view to `Completeness` and to peers."""
+"""Feeds the `PeerTable` from the engine's effects, and reports the resulting view to `Completeness` and to peers.
+
+The engine says whether a member is alive. To trust its catalog, a node must also know whether it has that member's
+facts, and whether a failure is real or the result of its own broken link. The `PeerTable` keeps one state per peer for
+this, and this module decides what each effect means for that state:
+
+    what host A learns about B                          input       B's state
+    B is new, and the relay tree will bring its facts   JOINED      ARRIVING
+    B is alive, and A has missed some of its facts      APPEARED    AWAITED
+    A has all of B's facts                              SYNCED      LIVE
+    B failed, and nothing explains its silence          LOST        SILENT
+    B left, or failed with a closed port or as planned  ENDED       GONE
+
+An AWAITED peer makes the view partial. SILENT peers do so if they are a *large loss*, which is more than half of the
+members, and at least two. The node *doubts* such a loss for a while, because it may be the one that is cut off.
+
+An ARRIVING peer leaves the view complete, or every join would wake all blocking queries in the cluster. It becomes
+AWAITED if its facts are still missing when this node starts a sync, because the tree has had its chance by then.
+
+Changes end in `_update`, which derives the view, and publishes this node's doubt for its peers (`fact_count`).
+"""
 
 from collections.abc import Iterator
 
@@ -80,7 +100,11 @@ class PeerFeed:
         self._on_members_changed(MembersChanged(None))
 
     def establish(self) -> None:
-        """Accept the peers of a provisional node as its cluster."""
+        """Accept the peers of a provisional node as its cluster.
+
+        A node that joins through seeds is *provisional* while its peers may all be newcomers that the real cluster
+        rejects (`node.cluster.founding`).
+        """
         self._peers.is_provisional = False
         self._members.store([member.id for member in self._membership if member.id != self._context.own_id])
         self._update()
@@ -129,7 +153,10 @@ class PeerFeed:
             self._update()
 
     def _awaits_only_facts(self, id: MemberId) -> bool:
-        """Return whether an awaited member needs no sync. After a start or a large loss, others may be absent."""
+        """Return whether the arrival of a member's facts is enough to stop awaiting it.
+
+        After a start or a large loss it is not, because this node may lack other members, which only a sync reveals.
+        """
         peers = self._peers
         return (
             peers.needs_sync and peers.first_sync is FirstSync.DONE and not peers.doubts_loss and peers.is_doubted(id)
@@ -148,6 +175,8 @@ class PeerFeed:
             self._peers.apply(now, Input.ENDED, [change.id])
         if change.kind is not ChangeKind.FAILED or (member := self._membership.get(change.id)) is None:
             return
+        # Only unexplained silence suggests that this node is cut off. A refused connection shows that the network
+        # works, and a member that announced a stop was expected to go silent.
         is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
         is_planned = member.record.is_in_maintenance and self._is_every_peer_in_maintenance()
         if is_refused or member.record.stop_grace_s or is_planned:
@@ -201,7 +230,9 @@ class PeerFeed:
         if member is None and self._members.is_remembered(id):
             return None
         has_left = member is not None and member.serf_status is Status.LEFT
-        stays_lost = state is SILENT and not has_left  # even after it is reaped
+        # Reaping does not explain a peer's silence, so the peer stays part of the loss even when it is no longer
+        # listed.
+        stays_lost = state is SILENT and not has_left
         return None if stays_lost else Input.ENDED
 
     def _has_missed_facts(self, member: Member) -> bool:
@@ -213,6 +244,7 @@ class PeerFeed:
             return True
         if state is Coverage.REPUBLISHING:
             return not _had_left(member)  # a start after a leave is like any join
+        # A member that this node has known before is returning, and does not send its unchanged facts again.
         contact = self._context.book.get(member.id)
         had_failed = contact is not None and contact.member_s > 0
         was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
@@ -230,7 +262,7 @@ class PeerFeed:
             self._count_arrivals()
 
     def _count_arrivals(self) -> None:
-        """Await the new members whose facts are not all here."""
+        """Move each ARRIVING member to LIVE, or to AWAITED if some of its facts are missing."""
         if self._peers.count(ARRIVING):
             for member in self._listed(ARRIVING):
                 input = Input.APPEARED if self._coverage(member).is_behind else Input.SYNCED
@@ -244,6 +276,8 @@ class PeerFeed:
             return
         self._driver.perform([])  # the members that the sync brought come first
         now = self._driver.now
+        # A starting node did not see the failures that its first peer lists. If that peer doubts them, both may be on
+        # the small side of a partition, so this node doubts them too.
         if self._peers.first_sync is not FirstSync.DONE and self._counts.doubts_loss(source):
             failed = [member.id for member in self._membership if member.serf_status is Status.FAILED]
             self._peers.share_doubt(now, failed)
@@ -257,6 +291,9 @@ class PeerFeed:
 
     def _drop_unheard(self, peer: Member) -> None:
         """Drop the members from before an absence that a peer would list, had the cluster not removed them.
+
+        An *absence* is a time in which this node was suspended or cut off. Afterward, each member is *unheard* until a
+        peer sends its record (`protocol.swim.members.unheard`).
 
         A peer that this node met only afterward may have joined after a member's failure, and never have heard of it.
         """
@@ -273,6 +310,7 @@ class PeerFeed:
             return state is Coverage.CURRENT
         if member.id == peer.id:  # a restarted peer may only now have learned what it has to delete
             return not state.is_stale and state is not Coverage.GAP
+        # The facts of a release that publishes no count cannot be verified, so this node relies on the peer's view.
         return not state.is_behind if counts_facts(member) else self._counts.is_complete(peer)
 
     def _sync_with_older_release(self) -> None:
@@ -341,7 +379,8 @@ class PeerFeed:
 
     def _publish_doubt(self) -> None:
         if self._counts.publish_doubt(self._doubt):
-            self._members.store(self._peers.ids(SILENT))  # the first verdicts may have preceded the doubt
+            # A peer is stored as SILENT only while its loss is doubted, and the first verdicts may have come earlier.
+            self._members.store(self._peers.ids(SILENT))
 
     @property
     def _doubt(self) -> Doubt:
@@ -349,7 +388,8 @@ class PeerFeed:
             return Doubt.AWAITING
         if self._peers.doubts_own_loss:
             return Doubt.LARGE_LOSS
-        if self._context.unheard:  # its syncs omit those members, which must not pass for their removal
+        # This node omits unheard members from its syncs. Peers must not conclude that those members were removed.
+        if self._context.unheard:
             return Doubt.AWAITING
         return Doubt.AWAITING if self._peers.doubted_count and self._does_wait_concern_peers() else Doubt.NONE
 

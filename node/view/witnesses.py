@@ -1,18 +1,25 @@
-"""Tells a remembered member that the cluster has removed from one that has not returned from a power cut.
+"""Finds out whether a member that this node remembers from before its restart has been removed from the cluster.
 
-No peer lists either, because remembered members are not gossiped. So a node names the ones that it misses in a fact
-(`missing_fact`). A complete peer that neither lists nor names a member is a *witness* that it was removed.
+After a restart, this node may remember members that no peer lists. Either the cluster removed them while this node was
+down, or the whole cluster lost power and they are still off. The first kind should be dropped, and the second shown as
+failed. A sync cannot tell them apart, because peers do not pass on the members that they only remember.
 
-That peer may also never have heard of the member, as when it joined the survivors of a power cut. Only the peer itself
-can tell: the member was then created in one of its `gaps`. It answers by publishing that it is *unsure*, and while any
-member is unsure, there are no witnesses. A gap is closed by a peer that existed before its end and misses nobody.
+Suppose that A and B have both restarted, and A *misses* M: it remembers M, and has not heard of it since. If M is still
+off, B misses it too. If an operator pruned M while only A was down, B does not. So every node names the members that it
+misses in a fact (`missing_fact`). A peer with a complete view that neither lists nor names M is a *witness* that M was
+removed.
 
-    this node                           the witness
-    names M, and syncs          ->      becomes unsure if M is from one of its gaps
-    syncs again, a review later <-      still complete, sure and silent about M
-    drops M if it has failed, and otherwise at the deadline at which it would fail
+But B may never have heard of M, for example because it joined after the power cut. Only B can tell: M was then created
+in one of B's *gaps*, the periods for which B may not know who joined (`gaps`). B responds by publishing that it is
+*unsure*, and while any peer is unsure, there are no witnesses. A syncs twice, so that B has the chance to say so:
 
-The second sync also shows that the witness did not list M after it became complete.
+    A                                       B
+    names M, and syncs              ->      becomes unsure if M was created in one of its gaps
+    syncs again at its next review  <-      is still complete and sure, and neither lists nor names M
+    drops M
+
+The second sync also shows that B did not list M after its view became complete. If M still has time to respond to the
+restarted A, it is dropped only at the deadline at which it would be shown as failed.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -36,7 +43,8 @@ from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import NAMES_MISSING
 
 SHRINK_INTERVALS: Final = 10
-"""Probe intervals before the fact drops some of its names. Hosts that boot one by one would each change every copy."""
+"""Probe intervals before names are removed from the fact. Without the delay, each host that boots after a power cut
+would make every node publish again."""
 RESPONSE_INTERVALS: Final = 3
 """Probe intervals for a change of the fact to reach the peers, and for their next review to come back."""
 
@@ -60,12 +68,16 @@ class Witnesses:
         self._first_synced: set[MemberId] = set()
         """The peers that have synced since the fact last gained a name, and were possible witnesses then."""
         self._asked: MemberId | None = None
-        """The one whose next sync decides."""
+        """The witness that was asked for the second sync, which decides."""
 
     # --- inputs ---------------------------------------------------------------------------------
 
     def handle_members_changed(self, ids: list[MemberId]) -> None:
-        """Name the members that are now shown as failed. Call this before the doubt that they caused is withdrawn."""
+        """Name the remembered members that are now shown as failed.
+
+        Call this before the node publishes that its view is complete, or a peer could take it for a witness that those
+        members were removed.
+        """
         if any(map(self._members.is_remembered, ids)):
             self._publish()
         self._schedule()
@@ -76,6 +88,7 @@ class Witnesses:
             return
         if fact.key == MISSING_KEY:
             missing = Missing.decode(fact.value)
+            # An unsure peer invalidates the witnesses, so cancel the removals that still wait for their deadline.
             if missing.is_unsure:
                 self._members.written_off.clear()
             if any(map(missing.overlaps, self._gaps)) and not self._own.is_unsure:
@@ -83,7 +96,7 @@ class Witnesses:
         self._schedule()
 
     def handle_synced(self, peer: Member) -> None:
-        """Count a sync toward a peer's testimony."""
+        """Count a sync with a possible witness. After the second one, drop the members that the peer does not name."""
         self._close_gaps([peer])
         if self._members.missed() and self._can_testify(peer):
             self._name_awaited()
@@ -124,7 +137,10 @@ class Witnesses:
         return Missing.decode(b"" if fact is None else fact.value)
 
     def _statements(self) -> Iterator[Missing]:
-        """Yield the facts of all peers. That of a failed one stands, or its restart would change the outcome."""
+        """Yield what each peer says that it misses.
+
+        Failed peers are included. Otherwise an unsure peer would stop blocking removals while it restarts.
+        """
         for member in self._membership:
             if member.id != self._membership.own_id and member.serf_status is not Status.LEFT:
                 yield self._missing_of(member.id)
@@ -161,7 +177,10 @@ class Witnesses:
     # --- this node as a witness -----------------------------------------------------------------
 
     def _close_gaps(self, peers: Iterable[Member]) -> None:
-        """Close the gaps that an older peer covers. It would name any member from that time that it does not list."""
+        """Close the gaps that ended after a peer was created, if that peer misses nobody.
+
+        Such a peer would name any member from that time that it does not list, so this node has now heard of them all.
+        """
         elders = (peer for peer in peers if self._gaps.has_any_after(ulid_time_ms(peer.id)))
         elder = next(filter(self._misses_nobody, elders), None) if self._gaps else None
         if elder is not None and not any(map(self._is_undecided, self._present())):
@@ -196,6 +215,7 @@ class Witnesses:
         if only_shrinks and wait_s > 0:
             self._review_in(wait_s)
             return
+        # Peers have had no chance to become unsure about the new name, so the earlier syncs no longer count.
         if has_new_name:
             self._first_synced.clear()
             self._asked = None
