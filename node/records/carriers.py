@@ -1,16 +1,23 @@
-"""Keeps each record in the facts of a few live members, its *carriers*.
+"""Decides which records of the cluster this node publishes as its own facts.
 
-A copy on every member would make each node store N of them, so a node publishes a record only while it has too few
-carriers. Members volunteer in the order of `ranking`, in rounds that double in size, so that those that never do (older
-releases) cost only a logarithmic delay. A carrier follows each new version, and withdraws once enough others come
-before it. Nothing is sent while the carriers are stable.
+Every node stores every record, but only facts travel between nodes. A newcomer therefore receives a record only if some
+member publishes it. If all N members did, each node would store N copies. So a few live members publish each record,
+usually two. They are its *carriers*, and have to be chosen without a coordinator.
+
+Suppose that A and B carry a record, and A fails. Every node sees that a carrier is missing, and waits for a time that
+depends on its rank for that record (`ranking`). C ranks first, and *volunteers*: it publishes the record. The others
+receive C's copy before their own turn, and do nothing. If A returns, the last in rank of the three withdraws its copy.
+
+Members volunteer in rounds that double in size, so those that never volunteer (older releases) cost only a logarithmic
+delay. A carrier republishes each new version of its record. Nothing is sent while records and carriers are stable.
 
 Three rules keep the copies from doing harm:
 
-* **A partial view** is no reason to volunteer while any listed member has the record, even a failed one. Otherwise an
-  outage of the network would make every node publish everything.
-* **A second copy** is published only while the catalog and this node's quota have room to spare.
-* **A node whose quota is full** rotates through the records that nobody carries, once after each join.
+* **A node with a partial view** does not volunteer while any listed member publishes the record, even a failed one.
+  Otherwise a network outage would make every node publish everything.
+* **A second copy**, or *spare*, is published only while the catalog and this node's quota of facts are lightly used.
+* **A node whose quota is full** rotates through the records that nobody carries: it withdraws its oldest record to
+  publish the next. One rotation after each join is enough, because a newcomer stores whatever it has received.
 """
 
 from collections.abc import Container
@@ -104,6 +111,7 @@ class Carriers:
         """Check the records of a member whose status has changed."""
         if change.kind in (ChangeKind.JOIN, ChangeKind.RESTART):
             self._arrived_at = self._driver.now
+            # The member may lack the records that were withdrawn for lack of quota, so allow another rotation.
             self.outbox.displaced.clear()
         for store in self._stores:
             for key in store.keys_of(change.id):
@@ -183,13 +191,16 @@ class Carriers:
     # --- one record -----------------------------------------------------------------------------
 
     def _check(self, item: Item) -> None:
+        """Publish or withdraw one record, or schedule its next check."""
         store, key = item
         record = store.get(key)
         wanted = 0 if record is None else store.carriers_wanted(record)
         others = [id for id in store.copies(key) if id != self._context.own_id and self._membership.is_live(id)]
         holders = store.holders(key)
         has_newest = any(id in others for id in holders)
-        carriers = others if has_newest else []  # an outdated carrier counts only if it has someone to follow
+        # A member with an outdated copy counts as a carrier only if another live member publishes the newest version,
+        # because it will then receive that version and republish it.
+        carriers = others if has_newest else []
         needed = wanted if self._conditions.wants_spares else min(wanted, 1)
         due_at = None
         if item in self.outbox:
@@ -212,14 +223,22 @@ class Carriers:
             self._publish(item)
 
     def _count_ahead(self, item: Item, others: list[MemberId], holders: list[MemberId]) -> int:
-        """Count the carriers that come before this node. Those of the newest version go first, so a writer stays."""
+        """Count the carriers that come before this node.
+
+        Those that publish the newest version come first, whatever their rank. The member that accepted a write thus
+        stays a carrier, and repeated writes through it do not move the record back and forth.
+        """
         store, key = item
         placement = store.placement(key)
         own = self.outbox.is_outdated(item), precedence(self._membership, self._context.own_id, placement)
         return sum((id not in holders, precedence(self._membership, id, placement)) < own for id in others)
 
     def _volunteer(self, item: Item, wanted: int, carriers: list[MemberId], *, is_listed: bool) -> float | None:
-        """Publish a record that has too few carriers if it is this node's turn, or else return when to check again."""
+        """Publish a record that has too few carriers if it is this node's turn, or else return when to check again.
+
+        `is_listed` says whether any listed member, even a failed one, publishes the newest version. The result is None
+        once this node has had its turn, and infinite if it has to wait for the conditions to change.
+        """
         conditions = self._conditions
         may_be_cut_off = conditions.is_partial and is_listed  # its carriers may only seem to have failed
         if may_be_cut_off or not conditions.may_publish:
@@ -239,6 +258,7 @@ class Carriers:
         return None
 
     def _delay_s(self, item: Item, wanted: int, carriers: list[MemberId], *, is_listed: bool) -> float:
+        """Return how long a record must lack carriers before it is this node's turn to volunteer."""
         store, key = item
         settings = self._context.settings
         if self._conditions.is_syncing:
@@ -247,10 +267,13 @@ class Carriers:
             first_round_s = FIRST_ROUND_INTERVALS * settings.probe_interval_s if carriers else 0.0
         if self._ranking is None:
             self._ranking = Ranking(self._membership, self._context.peers.ids(LIVE))
+        # Members that already carry the record cannot volunteer, so they do not count toward this node's rank.
         ahead = self._count_before(item, carriers)
         rank = max(0, self._ranking.rank(store.placement(key)) - ahead)
-        # Without any copy a newcomer would deny the record, which is worse than a few copies too many.
+        # If no member publishes the record, a newcomer would report that it does not exist. That is worse than a few
+        # copies too many, so the rounds are shorter.
         round_s = settings.probe_interval_s if is_listed else settings.gossip_interval_s
+        # With one carrier missing, the rounds consist of rank 0, rank 1, ranks 2 to 3, ranks 4 to 7, and so on.
         return first_round_s + (rank // (wanted - len(carriers))).bit_length() * round_s
 
     def _count_before(self, item: Item, members: list[MemberId]) -> int:
@@ -265,6 +288,7 @@ class Carriers:
         if self.outbox.has_expendable and not store.is_expendable(store.get(key)):
             return -inf
         oldest_since = self.outbox.oldest_since
+        # A displaced record has had its turn since the last join. Publishing it again would make the rotation endless.
         if oldest_since is None or item in self.outbox.displaced or self._membership.live_count <= 1:
             return inf
         wait_s = SYNC_INTERVALS * self._context.settings.probe_interval_s

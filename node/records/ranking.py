@@ -1,5 +1,8 @@
 """The order in which members volunteer to carry a record. Every node derives the same one from its member list.
 
+If all members volunteered at once, each would publish a copy. If the order were the same for all records, the first
+members would carry everything. So the order comes from consistent hashing.
+
 The members form a ring by the hashed part of their IDs, and each record has a position on it. The members of the
 record's datacenter come first, beginning at that position, and then all others.
 """
@@ -40,6 +43,7 @@ def precedence(membership: Membership, id: MemberId, placement: Placement) -> Pr
     member = membership.get(id) if placement.datacenter else None
     is_remote = member is not None and datacenter_of(member).lower() != placement.datacenter
     position = id[-POSITION_SIZE:]
+    # Members before the record's position sort after the others, which wraps the order around the ring.
     return is_remote, position < placement.position, position
 
 

@@ -1,7 +1,16 @@
 """The records of one kind that this node knows. For each key the newest version wins, whichever member publishes it.
 
-A record stays when its facts are withdrawn or their owner is removed. Only its kind ends it, by a newer version such as
-a tombstone, or by a rule that every node applies for itself, such as an expiry.
+Records travel in the facts of members, but must outlive those members. The store therefore keeps two things apart:
+
+* The *record* is the newest version that this node has seen. It is saved on disk, and readers use it.
+* A *copy* is the version that one member currently publishes. `carriers` counts the copies to decide whether this node
+  should publish one too.
+
+Suppose that A publishes version 1, and B publishes version 2. The record is version 2, and B is its only *holder*. If B
+is removed, its copy goes, but the record stays at version 2.
+
+Withdrawing a fact thus never deletes a record. Each *kind* of record, such as tokens or external entries, defines its
+own end: a newer version such as a tombstone, or a rule that every node applies for itself, such as an expiry.
 """
 
 from abc import ABC, abstractmethod
@@ -140,6 +149,7 @@ class RecordStore(ABC, Generic[K, R]):
         """Merge the version that a member publishes, or record with None that it publishes none."""
         if record is not None:
             held = self._records.get(key)
+            # A copy that equals the record shares its object, so the value is in memory only once.
             self._copies.setdefault(key, {})[owner] = held if held is not None and held == record else record
             self._keys.setdefault(owner, {})[key] = None
             if not self.merge(key, record):
