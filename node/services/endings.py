@@ -1,4 +1,13 @@
-"""The endings of ephemeral members (`protocol.catalog.ending`) as records of the cluster, for up to `reap_after`."""
+"""The endings of ephemeral members (`protocol.catalog.ending`) as records of the cluster, for up to `reap_after`.
+
+An ephemeral member is removed from the list within minutes of its failure or leave. Suppose that A is cut off while B
+deregisters a job and is switched off. A takes the job for lost, and by the time A is back, no peer has B's facts to
+correct it. So the nodes that saw B end keep its last state as an *ending*: its incarnation, the version of its facts,
+and the services that it still offered.
+
+An ending stays on its node until it is *settled*, which means that the node has published all the losses that it found.
+`loss_guesses` makes and settles endings.
+"""
 
 from collections.abc import Callable
 from typing import Final

@@ -1,11 +1,17 @@
-"""Separates the external nodes of two datacenters that were registered under the same plain keys.
+"""Separates the external nodes of two datacenters that were registered under the same keys.
 
-This happens when clusters join. Each plain entry has an *origin*, the scope of the datacenter in which its node was
-first registered. Before a node merges an entry of another origin, it moves the entries that it stores for that name to
-the scope of their own origin. Every member does that for itself, with the same result.
+A cluster with one datacenter stores external nodes under *plain* keys, which do not identify the datacenter. Suppose
+that A in `east` and B in `west` are separate clusters, and each has an external node `db`. When they join, both nodes
+have the same keys. The newest entry under a key wins, so one `db` would overwrite the other.
 
-Releases up to 0.6.0 write no origin. It is inferred from the datacenter in the node's own entry, as its owner publishes
-it. Their other entries are assumed to belong to the stored node.
+*Scoped* keys avoid this, because they include a *scope* that is derived from the datacenter. Each plain entry has an
+*origin*: the scope of the datacenter in which its node was first registered. Before A merges an entry whose origin is
+`west`, it moves its stored entries of `db` to the scoped keys of `east`. Every member does that for itself, with the
+same result, so both nodes survive.
+
+Releases up to 0.6.0 write no origin. It is inferred from the datacenter in the entry for the external node itself, as
+published by the same member. If that entry may still be on its way, the member's other entries are *deferred*. If there
+is none, they are assumed to belong to the stored node.
 """
 
 from collections.abc import Callable, Mapping
@@ -82,9 +88,11 @@ class ExternalCollisions:
         if not origin or entry.origin in (b"", origin) or (node := entries.node(key)) is None:
             return
         keys = [one for one in entries.registered_keys(key) if self._moves_to(one, origin)]
+        # A tombstone for a key that the stored node does not use overwrites nothing.
         if not entry.body and key not in keys:
             return
-        # A member elsewhere may have only some of the entries, and its tombstones would strand the others.
+        # Only members of the node's own datacenter write tombstones for the old keys. A member elsewhere may have only
+        # some of the entries, and its tombstones would leave the others behind without their node.
         is_home = node.datacenter.lower() == self._datacenter_of(self._membership.own_id)
         tombstones = plan_tombstones(entries, keys)
         for moved_key, moved in plan_copies(entries, keys, origin).items():
@@ -109,12 +117,13 @@ class ExternalCollisions:
         if node is None:
             return origin or (b"" if claimed is None else make_scope(claimed))
         member = self._membership.get(owner)
-        if member is None or lacks_capability(member, SCOPES_EXTERNAL_NODES):  # it replaces a node on purpose
+        # A release without scopes has one node per name in the whole cluster, so it replaces the stored one on purpose.
+        if member is None or lacks_capability(member, SCOPES_EXTERNAL_NODES):
             return origin
         home = node.datacenter.lower()
         if claimed is None:
             return None if self._datacenter_of(owner) != home and self._is_behind(owner) else origin
-        # If either has no members, the datacenter was renamed.
+        # Two names are two sites only if both have members. Otherwise the datacenter was renamed.
         is_other_site = claimed != home and {claimed, home} <= {name.lower() for name in self._datacenters()}
         return make_scope(claimed) if is_other_site else origin
 

@@ -1,10 +1,16 @@
 """Replaces the oldest tombstones of external entries with a horizon, and drops the entries that horizons make void.
 
-Only the number of tombstones moves a horizon, never a clock. So a cluster that was off for years keeps everything.
+Suppose that an external service is deregistered while host B is off. B still has the entry on disk, and only the
+tombstone keeps B from bringing it back. B may return at any time, but tombstones cannot pile up forever.
 
-A horizon lists the entries that its author knows. One that has not reached the author becomes void with the deleted
-ones, unless it is newer than the horizon. That takes a split during which one side deregisters `TOMBSTONES_KEPT`
-entries of the same datacenter.
+A *horizon* replaces them. It consists of a time, and a list of the keys that are still registered. Any other entry
+written up to that time is *void*, so B drops its entry when it receives the horizon. Each *scope*, which stands for one
+datacenter's entries, has its own horizon. It advances when the scope has more than `TOMBSTONES_MAX` tombstones, and
+never because time has passed. A cluster that was off for years therefore keeps everything.
+
+A horizon can list only the entries that its author knows, so a node with a partial view makes none. An entry can still
+be lost in a long partition: one side registers it, and the other then deregisters more than `TOMBSTONES_KEPT` entries
+of the same datacenter. It is dropped with a warning when the partition heals.
 """
 
 import logging
@@ -59,6 +65,7 @@ class ExternalCompaction:
                 await self._horizons.has_work.wait()
 
     def _delay_s(self) -> float:
+        """Return how long to wait before compacting. The oldest member goes first, so usually no other has to."""
         rank = bisect_left(sorted(self._membership.live_ids()), self._membership.own_id)
         return (1 + rank.bit_length()) * ROUND_INTERVALS * self._membership.settings.probe_interval_s
 
@@ -78,7 +85,8 @@ class ExternalCompaction:
                 times.append(entry.written_at)
         times.sort()
         kept = times[-TOMBSTONES_KEPT:]
-        dropped_count = bisect_left(times, kept[0]) if kept else 0  # those of one millisecond stay together
+        # A horizon covers a whole millisecond, so tombstones with the same time as the oldest kept one stay too.
+        dropped_count = bisect_left(times, kept[0]) if kept else 0
         if dropped_count and times[dropped_count - 1] > self._horizons.until_ms(scope):
             for shard_key, shard in make_shards(scope, times[dropped_count - 1], survivors).items():
                 self._horizons.merge(shard_key, shard)
@@ -90,6 +98,7 @@ class ExternalCompaction:
         self._horizons.moved_scopes = set()
         keys = [key for key, entry in self._entries.items() if home_of(key, entry) in scopes]
         names = []
+        # Services are dropped before their checks, so that no instance passes for lack of checks in between.
         for key in sorted(keys, key=publication_order, reverse=True):
             await yield_if_busy()
             entry = self._entries.get(key)

@@ -1,12 +1,20 @@
-"""The entries of external nodes, as records of the cluster (`node.records`). The newest entry under each key wins.
+"""Stores the entries of external nodes, as records of the cluster (`node.records`).
 
-Every node stores the entries of all datacenters, and the members of an external node's own datacenter carry them. A
-tombstone stays until a horizon replaces it (`external_horizons`), however old it is.
+An *external node* is a machine without an agent, such as a managed database, which any member can register. The node
+itself, each service, each check and the coordinate are separate *entries*, and the newest entry under each key wins.
+Every member stores the entries of all datacenters. A few members, preferably in the external node's own datacenter,
+*carry* each entry, which means that they publish it as a fact.
 
-Each service is published with a manifest of all its known checks, whichever member carries them
-(`protocol.catalog.manifest`), and is published again when they change. A service that arrives ahead of its checks must
-not come to pass for lack of them. Until they are here, this node only repeats the manifest that it received, and does
-not write the service to disk.
+A deregistration is a *tombstone*, an entry with an empty body. It never expires by age, because a host can return at
+any time with the old entry on its disk. It stays until a horizon replaces it (`external_horizons`).
+
+Separate entries can arrive in any order. Suppose that A registers a service with a critical check, and B receives the
+service first. A service without checks counts as passing, so B would send clients to it. Carriers therefore publish
+each service with a *manifest*, a digest of all its known checks (`protocol.catalog.manifest`), and publish it again
+when those change. Until B's checks match a manifest, the service *awaits its checks*, and two rules apply:
+
+* If B carries the service, it repeats the manifest that it received. Its own would say that there are no checks.
+* B does not write the service to disk. Manifests are not stored, so the service would pass after a restart.
 """
 
 from collections import Counter
@@ -57,7 +65,7 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
         self.registered_size = 0
         """How many entries are not tombstones, and their size as facts in bytes."""
         self.tombstone_counts: Counter[bytes] = Counter()
-        """By scope or origin."""
+        """The number of tombstones in each scope. One under a plain key counts toward its origin (`home_of`)."""
         self.changed = trio.Event()
         """Set when an entry changes, or a member joins, fails or leaves. `ExternalPlacement` resets it."""
         self._on_listing = on_listing
@@ -159,12 +167,16 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
                 self._awaited[key] = manifest
         self.put_copy(owner, key, entry)
         self._verify_checks(key)
-        if key.scope and key.part is Part.NODE:  # its carriers decide whether it has to move
+        # Only the carriers of a scoped node move it to other keys, so `ExternalPlacement` must see a change of
+        # carriers.
+        if key.scope and key.part is Part.NODE:
             self.changed.set()
+        # An unchanged service may have come with a different manifest, which the catalog has to see.
         if key.part is Part.SERVICE and body and body == self.body(key):
             self._on_listing(key)
 
     def _verify_checks(self, key: ExternalKey) -> None:
+        """Stop awaiting the checks of a service, and save it, if they now match a manifest."""
         if key in self._awaited:
             digest = self._compute_manifest(key).digest
             manifests = self.manifests(key)  # none if a carrier's release has no manifests
@@ -225,12 +237,14 @@ class ExternalEntries(RecordStore[ExternalKey, ExternalEntry]):
             del self._named[key.node]
 
     def _update_digests(self, key: ExternalKey, body: bytes) -> None:
+        """Apply a changed check to its node's digests, and revisit the services whose manifests it affects."""
         check = self._decode_check(key, body)
         node_key = key.node_key
         digests = self._digests.setdefault(node_key, CheckDigests())
         before = digests.put(key.id, check, external_token(check))
         if not digests:
             del self._digests[node_key]
+        # The scope of a check is the ID of its service, or empty for a node check. It is not the scope of a key.
         scopes = (None if before is None else before.scope, None if check is None else check.service_id)
         if before is not None and check is not None:
             keeps_manifests = (before.scope, before.status) == (check.service_id, check.status)

@@ -1,4 +1,12 @@
-"""The horizons of all scopes (`protocol.catalog.horizon`), as records of the cluster. The latest one wins."""
+"""The horizons of all scopes (`protocol.catalog.horizon`), as records of the cluster. The latest one wins.
+
+A *horizon* lets the cluster forget old tombstones of external entries. It has a time, and lists the *survivors*: the
+keys that were still registered when it was made. Any other entry written up to that time is *void*, so a host with an
+outdated disk cannot bring it back. `external_compaction` makes horizons, and has an example.
+
+Each *scope*, which stands for one datacenter's entries, has its own horizon. The survivors may not fit in one value, so
+a horizon is split by key into *shards*. Each shard is a record of its own, and applies without the others.
+"""
 
 from typing import Final
 

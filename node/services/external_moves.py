@@ -1,8 +1,15 @@
 """Plans the move of an external node's entries to the keys of another scope.
 
-A move is no new registration, so each entry keeps its time. Otherwise a host with outdated entries would bring back
-what has been deregistered since. The old key gets a tombstone that is one millisecond later than its entry, and a
-deregistration is always later than that.
+An external node is stored under *plain* keys, or under keys with the *scope* of its datacenter, and sometimes has to
+change between them (`external_placement`). A move copies each entry to its new key, and leaves a tombstone at the old.
+
+The newest entry under a key wins, so a move must not look like a new registration. Suppose that a service is registered
+at time 100, and A deregisters it at 200 while B is off. B returns at 300, and moves its outdated entry. A copy dated
+300 would beat A's tombstone, and bring the service back.
+
+A copy therefore keeps its time, here 100. The tombstone at the old key is dated one millisecond later, at 101, and a
+deregistration is always later than that. The time thus tells the two kinds of tombstone apart: a node may move back
+over the tombstone of its own move, but not over a deregistration.
 """
 
 from collections.abc import Iterable
@@ -27,13 +34,16 @@ def plan_copies(entries: ExternalEntries, keys: Iterable[ExternalKey], scope: by
         held = entries.get(target)
         if source is None or (held is not None and _is_later(target, held, key, source)):
             continue
+        # Only a plain entry has an origin: the scope to which it moves in a collision (`external_collisions`).
         origin = b"" if scope else origin_of(entries, target) or key.scope
+        # The time is raised only as far as needed to beat the target's entry, and to keep a horizon from voiding it.
         floor = max(entries.horizons.until_ms(scope or origin), -1 if held is None else held.written_at)
         edit[target] = ExternalEntry(max(source.written_at, floor + 1), source.body, origin)
     return edit
 
 
 def _is_later(key: ExternalKey, entry: ExternalEntry, source_key: ExternalKey, source: ExternalEntry) -> bool:
+    """Return whether the entry at a move's target must be kept. A tombstone must if it deregistered this same node."""
     if entry.body:
         return entry.written_at >= source.written_at
     is_same_node = home_of(key, entry) == home_of(source_key, source)

@@ -1,7 +1,8 @@
 """Decides under which keys the external nodes of each datacenter are published.
 
-A node is identified by its name and by the datacenter in its own entry. All its keys have the same *scope*
-(`protocol.catalog.external`). Each name has one set of plain keys, which every release reads:
+Two datacenters may each have an external node named `db`. Their keys must then differ, so keys can include a *scope*
+that is derived from the datacenter (`protocol.catalog.external`). But older releases read only *plain* keys, which have
+no scope, and each name has only one set of those. The choice therefore depends on the cluster:
 
     cluster                                     keys of a new node
     only ever one datacenter                    plain, so that the cluster can be rolled back
@@ -9,8 +10,13 @@ A node is identified by its name and by the datacenter in its own entry. All its
     several datacenters, now or earlier         scoped, so that two sites cannot pick the same keys
     a partial view                              scoped, unless older members are in the only datacenter
 
-When the cluster changes, the carriers of a scoped node move it to the plain keys if this table calls for them. They
-also merge two copies that were registered at the same time in one datacenter.
+All keys of one node have the same scope. The node is identified by its name and by the datacenter in its own entry, not
+by its keys, so it can move to other keys (`external_moves`).
+
+Suppose that A registers `db` while its view is partial. It chooses scoped keys, because a datacenter that it cannot see
+may be using the plain ones. Then its view becomes complete, and shows a single datacenter. The *carriers* of `db`, the
+members that publish it, now move it to the plain keys. If B has registered `db` in the same datacenter under other keys
+in the meantime, they merge the two copies.
 
 A site that has been reaped may only be cut off, so a node never forgets that it has seen several datacenters, and
 passes that on together with the scoped nodes (`multi_site`).
@@ -175,6 +181,8 @@ class ExternalPlacement:
                     target = replace(source, scope=b"")
                 if target != source:
                     await self._move(source, target)
+        # A member that had not seen a move may have written services or checks under the old keys. Those entries are
+        # stranded without their node, so they follow it.
         for source in self._entries.stranded_nodes():
             await yield_if_busy()
             async with self.lock:
@@ -182,10 +190,11 @@ class ExternalPlacement:
                 has_moved = self._entries.node(target) is not None and origin_of(self._entries, target) == source.scope
                 keys = self._entries.registered_keys(source)
                 if has_moved and not self._entries.body(source) and any(map(self._registry.carries, keys)):
-                    await self._move(source, target)  # they were written by a member that had not seen the move
+                    await self._move(source, target)
 
     async def _move(self, source: ExternalKey, target: ExternalKey) -> None:
         keys = self._entries.registered_keys(source)
+        # A service that moved before its checks had arrived would count as passing under its new key.
         if not any(map(self._entries.awaits_checks, keys)):
             edit = plan_copies(self._entries, keys, target.scope) | plan_tombstones(self._entries, keys)
             await self._registry.try_move(source.node, edit)

@@ -1,7 +1,14 @@
-"""Writes to external nodes. A write is saved on this node's disk, and then published by this node at once.
+"""Registers and deregisters external nodes, and their services and checks, through this node.
 
-From then on it belongs to the cluster (`external_entries`). The limits apply to writes alone, so nothing that was
-accepted is dropped when members go.
+A write is saved on this node's disk, and then published by this node at once. From then on it belongs to the cluster
+(`external_entries`), and any member can replace it.
+
+The entry with the latest time wins, but clocks differ. Suppose that A registers a service, and B, whose clock is a
+minute behind, deregisters it. By B's clock, the tombstone would be older than the entry, and have no effect. A write is
+therefore dated after every version that its writer knows, even if that is ahead of its clock.
+
+The limits grow with the number of members, which share the work of publishing the entries. They apply to writes alone,
+so nothing that was accepted is dropped when the cluster shrinks.
 """
 
 import logging
@@ -132,6 +139,8 @@ class ExternalRegistry:
             # Plain keys keep their origin through a rename, and when they are used again.
             origin = b"" if key.scope else origin_of(entries, key) or scopes.get(key.node, b"")
             floor = max(floors[replace(key, scope=b"")], entries.horizons.until_ms(key.scope or origin))
+            # A deregistration must be later than the tombstone that a move would leave, because `external_moves` tells
+            # the two apart by their times.
             earliest = floor + 1 + (0 if body else MOVED_AFTER_MS)
             edit[key] = ExternalEntry(max(unix_ms(), earliest), body, origin)
         return edit
@@ -168,12 +177,14 @@ class ExternalRegistry:
             await self._store.save(edit)
             for key, entry in edit.items():
                 await yield_if_busy()  # each is signed
-                # An entry that has arrived from another member meanwhile may be written over this one.
+                # If another member's entry has arrived during the save, its row may overwrite this one on disk. This
+                # entry then has to be saved again if it wins.
                 is_saved = entries.get(key) is before[key]
                 entries.stop_awaiting_checks(key)
                 if entries.merge(key, entry, is_saved=is_saved):
                     self._publish(key)
                 elif is_saved:  # a move that was planned before a later entry arrived
+                    # The save has overwritten the row of the entry that wins, so write that one back.
                     entries.queue_row(key)
             nodes = dict.fromkeys(key.node_key for key in edit if key.part is Part.CHECK)
             for key in (key for node in nodes for key in entries.services_of(node) if self.carries(key)):

@@ -1,7 +1,11 @@
 """Moves the external nodes and the expectations of a renamed datacenter to its new name.
 
-A member that restarts in another datacenter cannot tell at once whether the site is being renamed or only this host
-has moved. It looks at the members that remain in the former datacenter:
+An operator renames a datacenter by restarting its members with the new name. External nodes and expectations (`shoal
+expect`) have no agent to restart, so a member has to rewrite them, or they would stay under the old name.
+
+Suppose that A and B are in `dc1`, and A restarts in `east`. A cannot tell yet whether the site is being renamed, or
+only A has moved. If B restarts in `east` too, it was a rename. If B stays, so must the external nodes. A member whose
+datacenter has changed therefore looks at the members that remain in the former one:
 
     remaining members                     this member
     none                                  moves the nodes, unless its new datacenter is another site
@@ -9,7 +13,9 @@ has moved. It looks at the members that remain in the former datacenter:
     live ones                             waits for `RENAME_WINDOW_S`, then leaves the move to the last of them
     the last live one has just left       leaves the move to that member, which may return under either name
 
-A move never replaces a node of the new datacenter.
+The new datacenter is *another site* if its oldest other member never shared the former datacenter with this one. Each
+node stores the peers in its datacenter for that test. Nothing moves while the view is partial, and a move never
+replaces a node of the new datacenter.
 """
 
 import logging
@@ -119,6 +125,7 @@ class ExternalRename:
             await trio.sleep(RECONCILE_INTERVAL_S)
 
     async def _follow(self) -> None:
+        """Watch the former datacenter, and apply the table in the module's docstring."""
         _log.warning(
             "the datacenter has changed from %s to %s. If this is a rename, its external nodes and expectations follow "
             "once no member has the old name: restart the others, and force failed members to leave",
@@ -130,6 +137,8 @@ class ExternalRename:
         while waited_s < RENAME_WINDOW_S:
             if not self._sync.is_partial and not self._others_in(self._former):
                 neighbors = self._others_in(self._datacenter.lower())
+                # `live` is from the previous pass. A member in it that is not in the new datacenter now may only be
+                # restarting, and return under the old name.
                 if not live <= neighbors:
                     self._warn_of_staying("its last member has left, and moves them if it returns with the new name")
                     return
@@ -139,6 +148,7 @@ class ExternalRename:
                 if await self._adopt():
                     return
             live = set(self._catalog.alive_in(self._former))
+            # Time counts only while live members remain. A failed member does not show that the old name is in use.
             if live:
                 waited_s += RECONCILE_INTERVAL_S
             await trio.sleep(RECONCILE_INTERVAL_S)

@@ -1,8 +1,13 @@
 """Chooses the external entries that a release up to 0.6.0 finds in the data directory after a rollback.
 
-Such a release publishes all that it finds as its own, and rejects writes if that is more than its limit. So a stopping
-node leaves it the entries for which it is the first carrier, or that nobody carries. It adds others while there is
-room, which in a small cluster is all of them. The rest are set aside, and a later upgrade finds them again.
+Every node stores all external entries of the cluster. Such a release, however, publishes all that it finds as its own,
+and rejects writes if that is more than its limit. Suppose that A, B and C each store the same 1,500 entries, and are
+rolled back. Each would be over its limit if it found them all, yet every entry must be found by at least one of them.
+
+A node cannot know which release will start next, so it arranges its rows whenever it stops. It leaves in place the
+entries that no live member publishes, and those for which it is the *first carrier*: the first in rank among the live
+members that publish them. It adds others while there is capacity, which in a small cluster is all of them. The rest are
+set aside where older releases do not look, and this release finds them again.
 """
 
 from collections import defaultdict
@@ -22,7 +27,7 @@ ENTRIES_MAX: Final = 900
 SIZE_MAX: Final = 340 * 1_024
 """A little less than the limits of those releases, so that they still accept some registrations."""
 TOMBSTONES_MAX: Final = 1_000
-"""They keep no more."""
+"""The number of tombstones that those releases keep."""
 SPARE_TOTAL_MAX: Final = 8_192
 """The additional copies of all members together: an eighth of the catalog."""
 

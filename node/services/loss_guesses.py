@@ -76,9 +76,12 @@ class LossGuesses:
         member = self._membership.get(change.id)
         if member is None or not member.record.is_ephemeral:
             return
-        has_failed_earlier = member.listed_accused_incarnation == change.incarnation  # its witnesses have decided
+        # If the member had already failed when this node learned of it, the nodes that saw it fail have decided.
+        has_failed_earlier = member.listed_accused_incarnation == change.incarnation
         if has_failed_earlier:
             return
+        # The guess names the version of the facts that it is based on, so that a node with later facts can disprove it.
+        # The version `REMEMBERED` is reserved for guesses that are based only on the journal.
         digest = self._membership.facts.digest(member.id)
         known_version = min(digest.changed_version, digest.verified_version)
         self._guess(self._losses.abandoned_by(member), max(known_version, REMEMBERED + 1))
@@ -91,6 +94,7 @@ class LossGuesses:
         if member is None or member.id == self._context.own_id or not member.record.is_ephemeral:
             return
         has_left_cleanly = member.record.has_left and not member.record.left_on_error
+        # The address book schedules reconnection attempts only for the peers that this node has lost contact with.
         is_anyone_away = self._context.book.next_due_at() is not None
         if has_left_cleanly and is_anyone_away:
             self._endings.merge(ending_key(member.id), Ending(member.incarnation, 0, digest_names(()), unix_ms()))

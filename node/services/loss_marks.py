@@ -1,9 +1,20 @@
-"""The reapings and dismissals that this node makes (`protocol.catalog.loss`). They expire after `reap_after`.
+"""Publishes the losses of this node's own services, and dismisses the losses that are over.
 
-A loss matters only while no instance in its datacenter stands in for it. But it must also not reappear when the service
-is retired later. So a node that has such an instance dismisses the loss, and takes over the duty to report one.
+A *loss* says that an instance went away although nobody deregistered it, so that status can report an outage for a
+service that is no longer in the catalog (`losses`). This node makes two kinds of statement about losses, its *marks*:
 
-Every node stores the resulting records (`loss_records`). The marks are stored here too, where 0.6.0 reads them.
+* A *reaping* says that it removed its last instance of a service because a check stayed critical.
+* A *dismissal* ends one loss, of any member, for the whole cluster.
+
+Suppose that A and B both run `web`, and A's instance is reaped. There is no outage, because B's instance *stands in*
+for it. An hour later, an operator *retires* `web` by deregistering it on B. If A's loss still existed, `web` would now
+count as lost. So B dismisses the loss as soon as it sees it, after a short random delay. If B's instance is reaped
+later, it leaves a loss of its own, and nobody is left to dismiss that one.
+
+An operator can also dismiss a loss, by deregistering the lost service or by forcing its member to leave.
+
+Marks expire after `reap_after`. Every node stores the resulting records (`loss_records`). This node also stores its own
+marks separately, where 0.6.0 reads them after a rollback.
 """
 
 import logging
@@ -46,7 +57,8 @@ MARKS_MAX: Final = 2_048
 """Beyond this, the oldest is forgotten: a dismissal if there is one, because it is also a record."""
 CHECK_EVERY_S: Final = 30.0
 DELAY_PER_NODE_S: Final = 0.1
-"""The nodes that have a service wait up to this long for each of them, so that usually only one dismisses a loss."""
+"""The longest random delay before a dismissal, per node that has the service. Any of those nodes could dismiss the
+loss, and the delay means that usually only one does."""
 
 _log = logging.getLogger("shoal.service")
 
@@ -99,6 +111,10 @@ class LossMarks:
             self._losses.changed.set()
 
     def _handle_removal(self, instance: Service, edit: Edit) -> None:
+        """Handle the removal of an own instance, unless another one on this node stands in for it.
+
+        A deregistration dismisses the losses that the instance stood in for. A reaped instance becomes a loss itself.
+        """
         is_reaped = edit.is_reaping
         own_id = self._engine.context.own_id
         service = instance.name.lower()
@@ -110,6 +126,7 @@ class LossMarks:
             return
         is_in_maintenance = maintenance_id(instance.id) in self._catalog.of(own_id).checks
         if not is_in_maintenance and not self._catalog.expectations.ignores(service):
+            # A node has one reaping per service, so the new one takes over the required tags of the one it replaces.
             tags |= self._reaped_tags(service)
             reaping = Reaping(service, instance.id, unix_ms(), tags, is_configured=edit.token_id == CONFIGURED)
             self._end_reaping(service)
@@ -173,6 +190,7 @@ class LossMarks:
         return [loss for loss in losses if loss.service in lost]
 
     def _without_agents(self) -> list[Loss]:
+        """Return the pending losses in the datacenters that have no live member."""
         losses = list(chain.from_iterable(self._losses.pending()))
         deserted = {name for name in {loss.datacenter for loss in losses} if not self._catalog.alive_in(name)}
         return [loss for loss in losses if loss.datacenter in deserted]
@@ -219,7 +237,9 @@ class LossMarks:
             dismissals = self._losses.dismissals
             self._dismiss(self._superseded()[: dismissals.routine_capacity])
             for loss in self._superseded_externally()[: dismissals.routine_capacity]:
-                self._losses.dismiss(loss.dismissal_key, loss.at_ms)  # as every member does, so carriers publish it
+                # An external node has no agent to dismiss the loss, so every member of the datacenter does. They only
+                # store the dismissal, and leave its publication to the carriers.
+                self._losses.dismiss(loss.dismissal_key, loss.at_ms)
             self._expire()
             self._save()
             await trio.sleep(settings.gossip_interval_s)  # a burst of changes shares one pass
@@ -236,7 +256,8 @@ class LossMarks:
         own_id = self._engine.context.own_id
         if self._engine.standing.has_left or not self._own_services:
             return []
-        # This node's own reaping is published before the deletion, which may have to wait.
+        # This node publishes a reaping before the instance's deletion, which may have to wait. Its own losses are left
+        # out, or the reaped instance would dismiss its own loss in the meantime.
         others = (loss for loss in self._local() if loss.owner != own_id)
         return [loss for loss in others if self._losses.stands_in(own_id, loss.service, loss.required_tags)]
 

@@ -1,6 +1,12 @@
 """Losses and dismissals (`protocol.catalog.loss`) as records of the cluster. Both expire after `reap_after`.
 
-A dismissal is dated no earlier than its loss, so every clock lets the loss expire first.
+A *loss* says that a service instance went away although nobody deregistered it, and a *dismissal* ends one. Deleting
+the loss would not be enough. Suppose that host B is off while an operator retires a lost service through A. B returns
+with the loss on its disk, and publishes it. A rejects it because of the dismissal, and B discards it when the dismissal
+arrives.
+
+A dismissal must therefore last as long as its loss. It is dated no earlier than the loss, so it does not expire first
+on any node, whatever that node's clock says.
 """
 
 from bisect import bisect_left, insort
@@ -92,7 +98,7 @@ class LossRecords(PlainStore[Loss]):
         super().__init__()
         self.is_ignored = is_ignored
         self.guesses: dict[bytes, Loss] = {}
-        """Those that this node has yet to confirm."""
+        """The losses that this node has inferred from a failure, and does not publish yet (`loss_guesses`)."""
         self._lifetime_ms = lifetime_s * 1_000
         self._dismissals = dismissals
         self._on_replaced = on_replaced

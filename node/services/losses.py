@@ -1,13 +1,23 @@
-"""The losses that all members have published (`protocol.catalog.loss`). Lookups never see them.
+"""Tracks the service instances that went away although nobody deregistered them.
 
-What a member's own facts say about a loss is copied into a record of the cluster (`loss_records`), which outlives the
-member. Whatever ends the loss is likewise recorded as a dismissal, so that a host that was off cannot bring it back.
+A service without instances was either retired on purpose or has an outage, and the catalog looks the same in both
+cases. So that status and alerts can tell them apart, an instance leaves a *loss* (`protocol.catalog.loss`) if:
 
-The loss of an ephemeral member's service rests on one node's verdict (`loss_guesses`). Suppose that A and B are cut off
-from the others, while C deregisters a job and is switched off. A and B never see the deregistration, so when their
-doubt is over, they record the job as lost. Every member that knows a later state of C therefore dismisses that loss: a
-higher incarnation, or later facts that lack the service. The record of C's ending has both, even after C has been
-removed from the list.
+* its node removed it because a check stayed critical. The node publishes that in a fact, called a *reaping*.
+* its node left because its program ended with an error. The node's facts still list the *abandoned* instance.
+* its node was ephemeral, and failed with the service's last instance (`loss_guesses`).
+
+Lookups never see losses. A loss matters only while no other instance in its datacenter *stands in* for it.
+
+A member's facts are deleted with the member, so every node copies each loss into a record of the cluster
+(`loss_records`). The end of a loss is a record too, called a *dismissal*, so that a host that was off cannot bring the
+loss back.
+
+The third kind rests on one node's verdict, and can be wrong. Suppose that A and B are cut off from the others, while C
+deregisters a job and is switched off. A and B never see the deregistration, so once they stop doubting the failures,
+they record the job as lost. Every member that knows a later state of C therefore dismisses that loss: a higher
+incarnation, or later facts that lack the service. The record of C's last state, its *ending* (`endings`), has both,
+even after C has been removed from the list.
 """
 
 from collections import defaultdict
@@ -52,9 +62,9 @@ class Losses:
         self._membership = membership
         self._listings = listings
         self._reapings: dict[MemberId, dict[bytes, Reaping]] = {}
-        """The fact store bounds its size."""
+        """The reapings that each member publishes, by key. The fact store bounds its size."""
         self._left_on_error: dict[MemberId, int] = {}
-        """The incarnation for which each one's instances have been recorded, or -1."""
+        """The members that left on an error, each with the incarnation whose losses have been recorded, or -1."""
 
     def __bool__(self) -> bool:
         """Return whether there is any loss, dismissal or ending."""
@@ -63,7 +73,11 @@ class Losses:
     # --- inputs ---------------------------------------------------------------------------------
 
     def put_reaping(self, owner: MemberId, key: bytes, reaping: Reaping | None, *, is_lost: bool) -> None:
-        """Add or replace a member's reaping, or remove it with None. `is_lost` means that its owner did not."""
+        """Add or replace a member's reaping, or remove it with None.
+
+        An owner that deletes or replaces its reaping has ended that loss, so the loss is dismissed. `is_lost` means
+        that this node dropped the fact for another reason, such as the owner's removal. The loss then stands.
+        """
         reapings = self._reapings.setdefault(owner, {})
         before = reapings.pop(key, None)
         has_ended = before is not None and before != reaping and not is_lost
@@ -129,7 +143,8 @@ class Losses:
                 self._end(loss)
 
     def _end(self, loss: Loss) -> None:
-        if loss.is_guess:  # no other node has it
+        # A guess has not been published, so no other node needs a dismissal for it.
+        if loss.is_guess:
             self.records.discard(loss.key)
         elif self.dismissals.routine_capacity:
             self.dismiss(loss.dismissal_key, loss.at_ms)
@@ -195,9 +210,11 @@ class Losses:
         return member is not None and member.record.is_ephemeral and member.serf_status is Status.FAILED
 
     def stands_in(self, node: MemberId, service: str, required_tags: frozenset[str], *, without: str = "") -> bool:
-        """Return whether a node's instances would show an outage, as a loss with these required tags does.
+        """Return whether a node's instances make a loss of this service, with these required tags, redundant.
 
-        Instances in maintenance show none. `without` is the ID of one to leave out.
+        They need not be healthy, because a failing instance shows the outage itself. One in maintenance does not. They
+        must also require the same tags, so that the replicas of a database do not hide the loss of its primary.
+        `without` is the ID of an instance to leave out.
         """
         if self.is_failed_ephemeral(node):
             return False
@@ -229,6 +246,8 @@ class Losses:
         """
         if recorded := [loss for loss in self.records.current() if service in (None, loss.service)]:
             yield [loss for loss in recorded if not self.is_over(loss)]
+        # The instances of a member that left on an error count even without a record, as while its facts are
+        # incomplete.
         owners = self._left_on_error if service is None else self._listings.by_name.get(service, {})
         for id in list(filter(self._left_on_error.__contains__, owners)):
             member = self._membership.get(id)
