@@ -1,5 +1,8 @@
 """The relay tree: the one route by which a changed fact reaches every member. Syncs repair what it misses.
 
+Gossip sends each statement many times and still misses some members, which is too costly for a catalog that changes
+often. The tree sends each fact to each member once, has every hop acknowledged, and repeats only what was lost.
+
 Read in this order:
 
     ring        the order of the members, and how an arc of them is cut into smaller ones; sorted_overlay stores it

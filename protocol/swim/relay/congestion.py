@@ -1,9 +1,18 @@
-"""How soon the members of one datacenter should respond. A head is measured against this, not against its own past.
+"""Estimates how soon the members of one datacenter should respond, to tell one slow member from general overload.
 
-A failover sends facts a second time. If a member was only slow, that makes it slower, and the next member too. Overload
-must therefore lengthen the timeouts, while a single sick host or link must not. Overload rarely affects one member
-alone, so it takes late acks from two, or this node's own late timers. Those are slight even on a saturated host, so
-they also make a single late ack count, but only briefly: overload soon delays another ack, and a stall does not.
+Suppose that A sends facts to B, a *head* that forwards them to other members, and B's ack is late. If only B's host or
+link is in trouble, A should *fail over* quickly, and send the facts through another member. If all hosts are
+overloaded, that second copy only adds load, makes the next head late too, and causes more failovers. A should then wait
+longer.
+
+B's own history cannot tell the cases apart, so B is compared with the typical round trip to its datacenter. Timeouts
+grow by an expected queuing delay (`Congestion.delay_s`) only on evidence that goes beyond one member:
+
+* Two members have recently sent late acks. Overload rarely affects one member alone.
+* This node's own timers fire late, which shows that its host is busy.
+* One member sends a late ack while this node's timers are late. Timers are only slightly late even on a saturated host,
+  so the ack is the better measure. It counts only briefly: real overload soon delays another ack, and a single stall
+  does not.
 """
 
 from collections import OrderedDict
@@ -31,10 +40,12 @@ SPREAD_MAX = 4
 LATE_MEMBERS_MAX = 8
 """Members whose late acks are remembered."""
 LATENESS_FACTOR = 20
-"""A relay has far more to do than the node that waits for it, so on a shared host it is that much further behind."""
+"""Converts the lateness of this node's timers into an expected delay of acks. A head has far more to do than the node
+that waits for it, so on a shared host it is much further behind."""
 LATENESS_IDLE_S = 0.003
 """Timers are this late even on an idle host."""
 DELAY_MAX_INTERVALS = 2
+"""The longest expected queuing delay, in probe intervals."""
 SAMPLED_MAX = 128
 """Members that are searched for round-trip times, once per probe interval at most."""
 
@@ -67,7 +78,10 @@ class Congestion:
         return self._typical_s
 
     def record_ack(self, now: float, peer: MemberId, rtt_s: float, previous_s: float) -> None:
-        """Record how long an ack took, and the member's ack before it. A queue varies, and a slow link does not."""
+        """Record the round trip of an ack. `previous_s` is that of the member's ack before it.
+
+        Two nearly equal round trips are no sign of overload: a queuing delay varies, and a slow link's does not.
+        """
         is_steady = abs(rtt_s - previous_s) <= STEADY_SHARE * rtt_s
         if rtt_s <= self._late_s or is_steady:
             return
@@ -77,6 +91,7 @@ class Congestion:
         interval_s = self._context.settings.probe_interval_s
         memory_s = MEMORY_INTERVALS * interval_s
         self._remember(now, peer, delay_s, memory_s)
+        # If this node's timers are late, it counts itself as the second late member that `_shared_delay_s` requires.
         if self._local_delay_s > 0:
             brief_s = SINGLE_MEMORY_FACTOR * max(delay_s, interval_s)
             self._remember(now, self._context.own_id, delay_s, min(brief_s, memory_s))

@@ -1,8 +1,17 @@
-"""Asking owners directly for facts that the tree has not brought, which needs neither their relays nor TCP.
+"""Requests missing facts directly from their owner, which needs neither the relay tree's other members nor TCP.
 
-A node asks when its copy of an owner's facts has a gap, as after the death of a relay that had not finished
-retransmitting, and when a sync fails. It repeats a request after as long as the gap has been open. A gap that stays
-open makes the node's view incomplete.
+A relay acknowledges facts once it has passed them on, not once they have arrived. Suppose that A's fact is lost between
+a relay and B, and the relay dies before it retransmits. A has its ack, so nobody sends the fact again. But each fact
+carries a digest of all its owner's facts, so A's next change shows B that its copy has a *gap*.
+
+B waits briefly, in case the datagrams were only reordered. It then asks A for everything after the last version that it
+has verified. It repeats the request after as long as the gap has been open, which is an exponential backoff. A gap that
+stays open is *overdue*, and is reported as `FactsMissing`, which makes B's view partial.
+
+A node also asks owners when a sync fails, because TCP may be blocked while datagrams still arrive.
+
+A copy can also mismatch because it has too much. *Leftovers* are values that the owner published before it restarted,
+and that its new process may not know of. They are sent back with the request, so that the owner can delete them.
 """
 
 from collections.abc import Callable, Iterable

@@ -15,7 +15,9 @@ _RECENT = 0b1111
 @dataclass(slots=True)
 class _Receipt:
     number: int
+    """The highest batch number received."""
     received: int = 0
+    """A bitmap, in which bit n is set if batch `number - n` has arrived."""
     is_reported: bool = False
 
 
@@ -28,6 +30,7 @@ class Receipts:
     def record(self, sender: MemberId, batch: FactBatch) -> bool:
         """Record a batch. Return whether an ack is due, because the sender wants one or an earlier batch is missing."""
         receipt = self._receipts.get(sender)
+        # Each link starts at a random number, so a number far from the last one means that the sender has a new link.
         is_new_link = receipt is None or abs(batch.number - receipt.number) >= ACK_BITS
         if receipt is None or is_new_link:
             receipt = _Receipt(batch.number)

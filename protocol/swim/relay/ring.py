@@ -1,9 +1,15 @@
 """The live members in the order of their positions, and arcs of that ring.
 
+Every node must derive the same relay tree without coordination, so each sorts the members by a *position*, which keeps
+those of one datacenter together:
+
     position = 16 bits of the datacenter's hash || the last 48 bits of the member ID
 
-An arc travels as two positions, not as a list of members. Arcs that are cut from another cover all of it, so a member
-that the sender has not heard of yet is still served by whoever knows it.
+An *arc* is a range of positions. The tree is built by cutting an arc into smaller ones, until each has one member.
+
+Member lists can differ, so an arc travels as two positions, not as a list of members. Suppose that C has just joined,
+and B knows that but A does not. The arcs that A cuts leave no position out, so one of them contains C's. If A hands
+that arc to B, B looks up its members in its own list, and C gets the facts.
 """
 
 from collections.abc import Iterator, MutableMapping
@@ -90,6 +96,8 @@ class Ring:
         """Cut an arc of two or more members into smaller ones. Nodes with the same view make the same cuts."""
         indexes = self.indexes(arc)
         size = len(indexes)
+        # A small arc is cut into single members. A larger one gets only as many parts as it needs to have `FANOUT`
+        # members in each, up to `FANOUT` parts.
         count = size if size <= FANOUT else min(FANOUT, ceil(size / FANOUT))
         starts = [self._sorted[indexes[size * part // count]][0] for part in range(1, count)]
         return _cut_at(arc, starts)

@@ -1,8 +1,11 @@
-"""The retransmission timeout of one link.
+"""The timeout after which a link polls its member for an ack.
 
     timeout = smoothed round trip + 4 * its deviation (RFC 6298)
 
-A stall is not a round trip. It delays every ack of one flight, so only one of them is a sample, and that sample counts
+Suppose that A has 20 batches in flight to B, and B's process stalls for a second. All 20 acks are late. If each were a
+sample, one stall would leave A with a long timeout, and A would be slow to repair the next loss.
+
+The batches that are unacknowledged at the same time, a *flight*, therefore give only one sample, and that sample counts
 as no more than twice the timeout. A link that stays slow is still learned within four flights.
 """
 

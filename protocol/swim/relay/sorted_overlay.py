@@ -1,4 +1,8 @@
-"""A sorted list that starts from a shared, read-only base and stores only its differences from it."""
+"""A sorted list that starts from a shared, read-only base and stores only its differences from it.
+
+The simulator runs thousands of nodes in one process, and they share one initial ring instead of each having a copy
+(`members.shared_view`). On a real node, the base is empty.
+"""
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Sequence
