@@ -15,7 +15,6 @@ from tests.support import ROOT
 from tools.pages.token_table import draw_tokens
 
 PAGES = (
-    ROOT / "ARCHITECTURE.md",
     ROOT / "SECURITY.md",
     ROOT / "docs/design/simulator.md",
     ROOT / "docs/design/membership.md",
