@@ -9,6 +9,8 @@
 #               fetches the programs with apt and micromamba
 # make test-host
 #               the manual's commands on three systemd machines, from installation to purge; needs root and Debian
+# make test-packages
+#               that, the package's other tests, and the container guides under a real kubelet and Docker engine
 # make test-long
 #               the tests that are too slow for CI: seed sweeps, whole benchmarks, mixed-version clusters, the
 #               lowest and newest dependencies on each installed Python, and package builds (those need root, lintian,

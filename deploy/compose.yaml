@@ -11,6 +11,9 @@ x-node: &node
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
+  healthcheck: # readiness, so that a node that the cluster rejects is unhealthy
+    test: [CMD, shoal, health]
+    interval: 10s
   depends_on:
     key:
       condition: service_completed_successfully

@@ -4,5 +4,8 @@ kind: Kustomization
 resources:
   - service.yaml
   - service-http.yaml
+  - service-register.yaml
   - statefulset.yaml
   - poddisruptionbudget.yaml
+configurations:
+  - service-names.yaml

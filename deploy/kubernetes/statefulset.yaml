@@ -18,7 +18,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 20 # includes the preStop pause
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -50,6 +50,13 @@ spec:
                   fieldPath: metadata.namespace
             - name: CLUSTER_DOMAIN
               value: cluster.local
+            # Kustomize renames these along with the Services; see service-names.yaml.
+            - name: HEADLESS_SERVICE
+              value: shoal
+            - name: HTTP_SERVICE
+              value: shoal-http
+            - name: REGISTER_SERVICE
+              value: shoal-register
             - name: SHOAL_NAME
               valueFrom:
                 fieldRef:
@@ -60,7 +67,11 @@ spec:
                 fieldRef:
                   fieldPath: status.podIP
             - name: SHOAL_JOIN
-              value: shoal # the headless service, which resolves to all pods
+              value: $(HEADLESS_SERVICE) # resolves to all pods
+            - name: SHOAL_JOIN_REQUIRED
+              value: "true" # a pod that cannot reach the others gets no clients
+            - name: SHOAL_OFFER_METRICS
+              value: "true"
             - name: SHOAL_STOP_GRACE
               value: 60s # time to reschedule a pod and pull its image
             - name: SHOAL_KEY_FILE
@@ -77,12 +88,14 @@ spec:
             - name: SHOAL_HTTP_ALLOWED_HOSTS
               value: >-
                 $(SHOAL_NAME),
-                shoal, *.shoal,
-                shoal.$(POD_NAMESPACE), *.shoal.$(POD_NAMESPACE),
-                shoal.$(POD_NAMESPACE).svc, *.shoal.$(POD_NAMESPACE).svc,
-                shoal.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN), *.shoal.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
-                shoal-http, shoal-http.$(POD_NAMESPACE), shoal-http.$(POD_NAMESPACE).svc,
-                shoal-http.$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
+                $(HEADLESS_SERVICE), $(HEADLESS_SERVICE).$(POD_NAMESPACE),
+                $(HEADLESS_SERVICE).$(POD_NAMESPACE).svc, $(HEADLESS_SERVICE).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
+                *.$(HEADLESS_SERVICE), *.$(HEADLESS_SERVICE).$(POD_NAMESPACE),
+                *.$(HEADLESS_SERVICE).$(POD_NAMESPACE).svc, *.$(HEADLESS_SERVICE).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
+                $(HTTP_SERVICE), $(HTTP_SERVICE).$(POD_NAMESPACE),
+                $(HTTP_SERVICE).$(POD_NAMESPACE).svc, $(HTTP_SERVICE).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
+                $(REGISTER_SERVICE), $(REGISTER_SERVICE).$(POD_NAMESPACE),
+                $(REGISTER_SERVICE).$(POD_NAMESPACE).svc, $(REGISTER_SERVICE).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
                 *.$(POD_NAMESPACE).pod, *.$(POD_NAMESPACE).pod.$(CLUSTER_DOMAIN)
           ports:
             - name: gossip-udp
@@ -94,6 +107,12 @@ spec:
             - name: http
               containerPort: 4646
               protocol: TCP
+          # Kubernetes stops a pod and removes it from the Services at the same time. The pause keeps the agent serving
+          # until every node has stopped sending it new connections.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "5"]
           startupProbe:
             httpGet:
               path: /livez
@@ -117,7 +136,7 @@ spec:
               cpu: 50m
               memory: 96Mi
             limits:
-              memory: 256Mi
+              memory: 512Mi # a full catalog needs about 320 MiB
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

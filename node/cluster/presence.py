@@ -5,6 +5,8 @@ reads only wait for a sync while one can be expected.
 
 Readiness is a latch. Until a node has joined or started a cluster, it depends on seeds and former peers. After that
 only the node's own condition counts, because a name server or a stranger must not take a serving node out of rotation.
+With `join_required`, a node that finds only itself is ready at once, but its latch stays open for a minute in case DNS
+had yet to list the others.
 """
 
 import logging
@@ -77,6 +79,7 @@ class Presence:
             lambda: self._was_ready,
             self.update_readiness,
             supervisor=driver.supervisor,
+            is_join_required=config.join_required and bool(self.choose_seeds()),
         )
         self._founding = Founding(driver, self.seeds, peer_feed)
         self.discovery: Discovery | None = None
@@ -113,11 +116,14 @@ class Presence:
 
     @property
     def unjoined_reason(self) -> str:
-        """The `join_failure` if it keeps this node from being ready. A restarted node does not need silent seeds."""
+        """The `join_failure` if it keeps this node from being ready. 
+
+        A restarted node does not need silent seeds, unless `join_required` is set.
+        """
         if self._was_ready:
             return ""
         is_joining = self._peers.first_sync is FirstSync.JOINING or self._peers.is_provisional
-        needs_seeds = is_joining or not self._completeness.is_readable
+        needs_seeds = is_joining or self.seeds.is_join_required or not self._completeness.is_readable
         return self.join_failure if needs_seeds or self.seeds.is_rejected else self._rejection
 
     @property
@@ -130,7 +136,8 @@ class Presence:
     def update_readiness(self) -> None:
         """Close the latch if the node is ready. Call this whenever its view changes."""
         self._founding.update()
-        self._was_ready = self._was_ready or not (self.away_reason or self.unready_reason)
+        if not (self._was_ready or self.away_reason or self.unready_reason or self.seeds.may_need_join):
+            self._was_ready = True
 
     def choose_seeds(self) -> tuple[str, ...]:
         """Return the configured seeds, or else the stored ones unless the node has left."""

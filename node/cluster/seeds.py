@@ -12,6 +12,10 @@ reached its cluster. It is still retried, because it may be on the other side of
 A new node whose seeds include itself is the first member if the others fail: it starts the cluster, and keeps trying
 them. A rejection prevents that, because it shows that a cluster exists (see `seed_rejections`).
 
+That rule suits a list of hosts, of which some may still be off. A Kubernetes Service lists only pods that exist, so
+silence there suggests a firewall, behind which every pod would start a cluster of its own. With `join_required`, a node
+is therefore the first member only while its seeds lead to nobody else.
+
 An authenticated rejection that would only repeat, such as a wrong cluster or license, is final for that seed. A name
 conflict or a full cluster becomes final after 30 s. If every seed's rejection is final, a node that knows no member
 and has never been ready stops.
@@ -50,10 +54,14 @@ PASSING_REFUSALS_S = 30.0
 """How long to retry after a name conflict or a full cluster."""
 REASONS_SHOWN_MAX = 3
 """Rejections quoted in one message."""
+ADDRESSES_SHOWN_MAX = 4
+"""Addresses of one seed in a message."""
 FIRST_MEMBER_WAIT_S = SEED_WAIT_S - 1
 """How long a node that is among its seeds waits for the silent ones. Its reads are still held at that time."""
 WATCH_INTERVAL_S = 30.0
 """How often a joined node resolves its seeds again and checks that they are members."""
+LISTING_DELAY_S = 60.0
+"""How long a DNS name may take to list the nodes that start together. CoreDNS alone caches a response for 30 s."""
 
 _log = logging.getLogger("shoal.join")
 
@@ -79,9 +87,13 @@ class Seeds:
         was_ready: Callable[[], bool] = lambda: False,
         on_progress: Callable[[], None] = lambda: None,
         supervisor: Supervisor | None = None,
+        is_join_required: bool = False,
     ) -> None:
         """`live_addresses` returns the addresses of the other live members. `resolve` defaults to the dialer's."""
         self._supervisor = supervisor or Supervisor()
+        self.is_join_required = is_join_required
+        self._listed_at = inf
+        """From when the seeds can be expected to list every node that started with this one."""
         self._dialer = dialer
         self._rng = new_rng()
         self._resolve = resolve or dialer.resolve
@@ -135,11 +147,39 @@ class Seeds:
         return bool(self._refused or self.discovery_refusal)
 
     @property
+    def may_need_join(self) -> bool:
+        """Whether `join_required` may yet apply to a node that seems alone, because its seeds can be out of date."""
+        return self.is_join_required and not self.joined and trio.current_time() < self._listed_at
+
+    @property
+    def _may_be_first(self) -> bool:
+        return not self.is_join_required or self._only_self.issuperset(self.seeds)
+
+    @property
+    def silence(self) -> str:
+        """Names the seeds that have not responded. It is empty once this node has joined."""
+        if self.joined:
+            return ""
+        responsive = self._only_self | self._refused.keys()
+        silent = [self._describe(seed) for seed in self.seeds if seed not in responsive]
+        return f"no response from {', '.join(silent)}" if silent else ""
+
+    def _describe(self, seed: str) -> str:
+        """Return a seed for display, with the other nodes' addresses if it has several."""
+        addresses = self._addresses.get(seed, ())
+        others = sorted(str(address) for address in addresses if not self._dialer.is_self(address))
+        if len(addresses) <= 1 or not others:
+            return mask_seed(seed)
+        hidden_count = len(others) - ADDRESSES_SHOWN_MAX
+        more = f" and {hidden_count} more" if hidden_count > 0 else ""
+        return f"{mask_seed(seed)} ({', '.join(others[:ADDRESSES_SHOWN_MAX])}{more})"
+
+    @property
     def unjoined_reason(self) -> str:
         """Why this node has not joined through its seeds; empty if it has, or has none."""
         if self.discovery_refusal and not self.joined:
             return f"not joined yet: {self.discovery_refusal}"
-        if not self.seeds or self.joined or self.is_first:
+        if not self.seeds or self.joined or (self.is_first and self._may_be_first):
             return ""
         reasons = [attempt.reason for attempt in self._refused.values()]
         if not reasons and self.rejections.reason:  # by one address of a name, or by a seed that is now silent
@@ -147,10 +187,9 @@ class Seeds:
         shown = reasons[:REASONS_SHOWN_MAX]
         if len(reasons) > len(shown):
             shown.append(f"and {len(reasons) - len(shown)} more rejections")
-        silent = [mask_seed(seed) for seed in self.seeds if seed not in self._refused]
-        if silent:
-            shown.append(f"no response from {', '.join(silent)}")
-        return f"not joined yet: {'; '.join(shown)}"
+        if silence := self.silence:
+            shown.append(silence)
+        return f"not joined yet: {'; '.join(shown) or 'no other node was found'}"
 
     @property
     def alone_note(self) -> str:
@@ -159,7 +198,9 @@ class Seeds:
         if not self.is_first or self.joined:
             return ""
         rejections = [attempt.reason for attempt in self._refused.values()]
-        return "; ".join((f"found only this node at {shown}", *rejections[:REASONS_SHOWN_MAX]))
+        silence = self.silence
+        summary = f"running alone: {silence}" if silence else f"found only this node at {shown}"
+        return "; ".join((summary, *rejections[:REASONS_SHOWN_MAX]))
 
     def replace(self, seeds: Sequence[str]) -> None:
         """Replace the seeds; the new ones are tried at once."""
@@ -202,6 +243,7 @@ class Seeds:
             JoinRefused: every seed refused for good, and no member is known.
         """
         self.started.set()
+        self._listed_at = trio.current_time() + LISTING_DELAY_S
         if is_interactive:  # a person has probably chosen the wrong key file
             self.rejections.ignored -= IN_CLEAR
         raise await self._supervisor.supervise(self._join_until_refused, is_interactive)
@@ -292,9 +334,9 @@ class Seeds:
         self._on_progress()
 
     def _start_cluster_if_first(self) -> None:
-        if not (self.is_first or self.joined or self.rejections.reason):
+        if self._may_be_first and not (self.is_first or self.joined or self.rejections.reason):
             self.is_first = True
-            _log.info("found only this node at %s: waiting for others to join", ", ".join(map(mask_seed, self.seeds)))
+            _log.info("%s: waiting for others to join", self.alone_note)
             self._on_first()
 
     async def _settle(self, seed: str, members: Container[Address]) -> bool:
@@ -310,6 +352,8 @@ class Seeds:
             _warn(seed, str(error))
             return False
         if seed in self.seeds:
+            if set(addresses) != set(self._addresses.get(seed, ())):  # a new address may take 10 s to time out
+                self._only_self.discard(seed)
             self._addresses[seed] = addresses
         unknown = [address for address in addresses if address not in members]
         has_member = len(unknown) < len(addresses)

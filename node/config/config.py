@@ -127,6 +127,7 @@ class Given(TypedDict, total=False):
     dns_recursors: list[str] | tuple[str, ...]
     dns_recursion_networks: list[str] | tuple[str, ...]
     join: list[str] | tuple[str, ...]
+    join_required: bool
     join_token: str | None
     join_token_file: str | Path | None
     discover: str | None
@@ -249,6 +250,9 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
         "srv+NAME reads the addresses from SRV records, file:PATH from a file, and exec:COMMAND from the output of a "
         "shell command. Repeatable.")] = ()
+    join_required: Annotated[bool, Setting(Kind.FLAG,
+        "After each start, stay unready until another member responds, unless the seeds lead only to this node. For "
+        "seeds that list only running nodes, such as a Kubernetes headless Service.")] = False
     join_token: Annotated[str | None, Setting(Kind.SECRET,
         "Token from `shoal join-token create`. The node fetches the cluster keys, the license and the shared settings "
         "from its issuer, and joins. A member ignores it.")] = field(default=None, repr=False)

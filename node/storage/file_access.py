@@ -1,6 +1,7 @@
 """Permission checks for secret files. Each message includes the command that fixes the problem."""
 
 import os
+from contextlib import suppress
 from pathlib import Path
 from pwd import getpwuid
 
@@ -33,20 +34,36 @@ def explain_exposure(path: Path, status: os.stat_result) -> str:
     if not mode & _OTHERS and (status.st_uid == ROOT or _is_credential(path)):
         return ""
     if is_read_only(path):
-        return f"{path} is accessible to other users: mount it with mode 0440 (in Kubernetes: defaultMode)"
+        return (
+            f"{path} is accessible to other users: mount it with mode 0440 (in Kubernetes: defaultMode), "
+            f"or run chown {os.geteuid()} and chmod 600 on the host's file"
+        )
     shown = quote_path(path)
     if status.st_uid == os.geteuid() or os.geteuid() == ROOT:
         return f"{path} is accessible to other users: run chmod 600 {shown}"
     way_out = " (or pass it with LoadCredential= in the unit)" if os.environ.get("INVOCATION_ID") else ""
-    return f"{path} is accessible to other users: run chown {own_name()} {shown} and chmod 600 {shown}{way_out}"
+    return f"{path} is accessible to other users: run chown {owner_for(path)} {shown} and chmod 600 {shown}{way_out}"
 
 
 def explain_owner(path: Path, status: os.stat_result) -> str:
     """Return an error message unless a file belongs to this user or root."""
     if status.st_uid in (os.geteuid(), ROOT):
         return ""
-    remedy = f"chown {own_name()} {quote_path(path)}"
+    remedy = f"chown {owner_for(path)} {quote_path(path)}"
     return f"{path} belongs to user {_user_name(status.st_uid)}, who can change it: run {remedy}"
+
+
+def explain_unreadable(path: Path, error: OSError) -> str:
+    """Return an error message for a secret that cannot be read, with the remedy if it belongs to another user."""
+    problem = f"{path} cannot be read: {error.strerror or error}"
+    user = os.geteuid()
+    with suppress(OSError):
+        if isinstance(error, PermissionError) and (owner := path.stat().st_uid) != user:
+            return (
+                f"{problem}; it belongs to user {owner}, and this process runs as user {user} "
+                f"(if it is mounted into a container, run chown {user} on the host's file)"
+            )
+    return problem
 
 
 def can_others_write(status: os.stat_result) -> bool:
@@ -67,8 +84,15 @@ def is_read_only(path: Path) -> bool:
         return False
 
 
-def own_name() -> str:
-    """Return the name of this process's user, or its number if it has none."""
+def owner_for(path: Path) -> str:
+    """Return this process's user, as chown needs it for a path.
+
+    A file outside the root file system may be mounted into a container. The command then has to run on the host, which
+    knows the user only by number.
+    """
+    with suppress(OSError):
+        if path.stat().st_dev != Path("/").stat().st_dev:
+            return str(os.geteuid())
     return _user_name(os.geteuid())
 
 

@@ -17,7 +17,7 @@ from shoal.node.storage.file_access import (
     ROOT,
     can_others_write,
     explain_owner,
-    own_name,
+    owner_for,
 )
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME
 
@@ -60,7 +60,10 @@ def prepare_directory(given: Path) -> Path:
         return inner
     except OSError as error:
         message = describe_os_error(error, given, "created")
-        raise StoreError(f"the data directory {message}; use a different --data-dir") from None
+        remedy = "use a different --data-dir"
+        if isinstance(error, PermissionError) and os.path.isdir(given):  # noqa: PTH112
+            remedy += f", or run chown {owner_for(given)} {quote_path(given)}"
+        raise StoreError(f"the data directory {message}; {remedy}") from None
 
 
 def check_volume(given: Path, status: os.stat_result) -> None:
@@ -133,7 +136,7 @@ class DirectoryLock:
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         except PermissionError:  # as after a first start by root
-            remedy = f"chown -R {own_name()} {quote_path(directory)}"
+            remedy = f"chown -R {owner_for(directory)} {quote_path(directory)}"
             raise StoreError(
                 f"{path} is not writable by this user: use a different --data-dir, or run {remedy}"
             ) from None

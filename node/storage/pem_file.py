@@ -8,8 +8,7 @@ from pathlib import Path
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError, decode_text
-from shoal.node.storage.error import describe_os_error
-from shoal.node.storage.file_access import explain_exposure, explain_owner
+from shoal.node.storage.file_access import explain_exposure, explain_owner, explain_unreadable
 
 CHAIN_SIZE_MAX = 1_048_576
 """A chain is a few certificates of 2 KB each, so anything larger is the wrong file."""
@@ -72,7 +71,7 @@ def _read(path: Path, size_max: int) -> tuple[str, os.stat_result]:
             pem = file.read(size_max + 1)
             status = os.fstat(file.fileno())
     except OSError as error:
-        raise BadPem(describe_os_error(error, path, "read")) from None
+        raise BadPem(explain_unreadable(path, error)) from None
     if len(pem) > size_max:
         raise BadPem(f"{path} is larger than {size_max} bytes: check that it is the right file")
     if _DER_START.match(pem):

@@ -22,6 +22,7 @@ from shoal.node.storage.file_access import (
     SECRET_SIZE_MAX,
     explain_exposure,
     explain_owner,
+    explain_unreadable,
 )
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
@@ -43,15 +44,19 @@ def read_secret(path: Path, size_max: int = SECRET_SIZE_MAX, *, check_owner: boo
     Raises:
         StoreError: the file is unreadable, larger than `size_max` bytes, or accessible to other users.
     """
-    with store_errors(path, "read"), suppress(FileNotFoundError), open_file(path) as file:
-        status = os.fstat(file.fileno())
-        if exposure := (check_owner and explain_owner(path, status)) or explain_exposure(path, status):
-            raise StoreError(exposure)
-        data = file.read(size_max + 1)
-        if len(data) > size_max:
-            raise StoreError(f"{path} is larger than {size_max} bytes: check that it is the right file")
-        return data
-    return None
+    try:
+        with open_file(path) as file:
+            status = os.fstat(file.fileno())
+            if exposure := (check_owner and explain_owner(path, status)) or explain_exposure(path, status):
+                raise StoreError(exposure)
+            data = file.read(size_max + 1)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise StoreError(explain_unreadable(path, error)) from None
+    if len(data) > size_max:
+        raise StoreError(f"{path} is larger than {size_max} bytes: check that it is the right file")
+    return data
 
 
 def parse_secret(

@@ -526,6 +526,9 @@ class Oracle:
     def _is_true_finding(self, node: Observer, finding: Any, asked_at: float) -> bool:
         members = self._truth.members
         match finding["kind"]:
+            case "seeds-silent":
+                has_other_seeds = bool(node.member.seeds - {node.member.host})
+                return has_other_seeds and not node.paths.connected
             case "clock-skew":
                 return self._is_skewed
             case "service-down" if any(self._may_lack_expected(node, name, asked_at) for name in finding["services"]):

@@ -24,8 +24,9 @@ from tests.support.programs import run
 pytestmark = pytest.mark.end_to_end
 
 SUFFIXES = ("", ".prod", ".prod.svc", ".prod.svc.cluster.local", ".prod.svc.cluster.local.")
+HOSTS = ("shoal", "shoal-http", "shoal-register", "shoal-0.shoal", "10-1-2-3.shoal")
 NAMES = (
-    *(name + suffix for name in ("shoal", "shoal-http", "shoal-0.shoal", "10-1-2-3.shoal") for suffix in SUFFIXES),
+    *(name + suffix for name in HOSTS for suffix in SUFFIXES),
     *("shoal-0", "10-1-2-3.prod.pod", "10-1-2-3.prod.pod.cluster.local", "Shoal.Prod"),
 )
 OTHER_NAMES = ("example.com", "shoal.test", "shoal.prod.svc.example.com", "a.b.shoal", ".shoal", "xshoal", "prod.pod")

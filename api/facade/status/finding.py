@@ -17,6 +17,7 @@ class Kind(StrEnum):
 
     ISOLATED = "isolated"
     NOT_JOINED = "not-joined"
+    SEEDS_SILENT = "seeds-silent"
     NOT_SYNCED = "not-synced"
     DATACENTER_DOWN = "datacenter-down"
     MEMBER_FAILED = "member-failed"
@@ -60,6 +61,10 @@ class Kind(StrEnum):
 ADVICE: Final[dict[str, str]] = {
     Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
     Kind.NOT_JOINED: "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`.",
+    Kind.SEEDS_SILENT: (
+        "Start those hosts, or open the gossip port between them for TCP and UDP. "
+        "If they are gone for good, remove them from the seeds."
+    ),
     Kind.NOT_SYNCED: "Try again in a few seconds. If an awaited member is gone for good, `shoal force-leave` it.",
     Kind.DATACENTER_DOWN: (
         "Check the site's power and its link, and see `shoal explain {member}`. "

@@ -73,8 +73,11 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
     now = wall_time()
     settings = node.engine.context.settings
     key = operator_key(node.config)
+    membership = list(_membership(node, facade))
+    is_unjoined = any(problem.kind == Kind.NOT_JOINED for problem in membership)  # which names the seeds already
     problems = chain(
-        _membership(node, facade),
+        membership,
+        () if is_unjoined else _silent_seeds(node, facade),
         _changes(node),
         _bugs(node, now),
         _operation(node, facade),
@@ -117,6 +120,19 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
     elif node.is_partial and not node.membership.facts.is_full:
         yield from _incomplete_view(node, facade)
+
+
+def _silent_seeds(node: Node, facade: Subjects) -> Iterator[Problem]:
+    """Report seeds that may be running a separate cluster, or whose silence keeps this node from being ready.
+
+    A node that lists other members has findings about those, and knows which have left or are down for maintenance.
+    """
+    if not (silence := node.seeds.silence):
+        return
+    is_cluster_of_one = node.seeds.is_first and all(one.is_local for one in facade.members.all())
+    is_kept_unready = node.seeds.is_join_required and bool(node.unjoined_reason)
+    if is_cluster_of_one or is_kept_unready:
+        yield _problem(Kind.SEEDS_SILENT, f"running alone, with {silence}", is_critical=is_kept_unready)
 
 
 def _incomplete_view(node: Node, facade: Subjects) -> Iterator[Problem]:

@@ -346,7 +346,8 @@ async def test_reaching_only_itself_does_not_count_as_joined(
     world.add_many("all", [ECHO, SILENT, SILENT])
     world.seeds.replace(["all"])
     await _run_for(world, 50)
-    assert (world.seeds.joined, world.seeds.alone_note) == (False, "found only this node at all")
+    assert not world.seeds.joined
+    assert world.seeds.alone_note == "running alone: no response from all (127.0.0.1:2, 127.0.0.1:3)"
     assert caplog.text.count("not joined through all yet: no answer") == 1
     assert len(world.times("127.0.0.1:3")) > 5
 

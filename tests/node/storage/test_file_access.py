@@ -1,5 +1,6 @@
 """Secrets that others can read or replace: refused by owner and mode, with the command that repairs it."""
 
+import errno
 import os
 from pathlib import Path
 
@@ -7,6 +8,9 @@ import pytest
 
 from shoal.node.storage import file_access
 from shoal.node.storage.file_access import CREDENTIALS_VARIABLE, can_others_write, explain_exposure, explain_owner
+from shoal.node.storage.key_file import read_key_file
+from shoal.node.storage.pem_file import BadPem, read_private_key
+from shoal.protocol.error import InvalidRequest
 
 ME, OTHER, ROOT = 1_000, 1_001, 0
 PATH = Path("/etc/shoal/cluster.key")
@@ -75,3 +79,26 @@ def test_file_owned_by_another_user_is_rejected() -> None:
 def test_access_directory_that_others_can_write_to(mode: int, owner: int, can: bool) -> None:
     """A directory is writable for others by its group's mode, by others' mode, or by its owner."""
     assert can_others_write(status(mode, owner)) is can
+
+
+@pytest.mark.parametrize("is_read_only", [False, True])
+def test_advice_for_a_mounted_file_has_the_numeric_owner(monkeypatch, is_read_only):
+    """The command has to run on the host, which does not know the container's users."""
+    monkeypatch.setattr(file_access, "is_read_only", lambda path: is_read_only)
+    mounted = Path("/dev/null")
+    assert "chown 1000 " in explain_owner(mounted, status(0o600, OTHER))
+    assert "chown 1000 " in explain_exposure(mounted, status(0o644, ROOT))
+
+
+@pytest.mark.parametrize("read", [read_key_file, read_private_key])
+def test_unreadable_secret_names_the_numeric_owner(tmp_path, monkeypatch, read):
+    def deny(*args, **options):
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    (file := tmp_path / "key").touch()
+    reader = file.stat().st_uid + 1
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "geteuid", lambda: reader)
+        patch.setattr(os, "open", deny)
+        with pytest.raises((InvalidRequest, BadPem), match=f"Permission denied.*chown {reader} "):
+            read(file)

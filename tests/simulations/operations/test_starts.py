@@ -55,6 +55,93 @@ async def start_together(machines, seeds=()):
             nursery.start_soon(machine.start, seeds)
 
 
+# --- seeds that do not respond ------------------------------------------------------------------
+
+
+async def stay_ready(hosts, is_ready, seconds=90):
+    async def condition():
+        return all([await host.is_ready() == is_ready for host in hosts])
+
+    await holds_for(seconds, condition, 0.5)
+
+
+async def assert_names_the_silent(host, others):
+    status = await host.status()
+    assert status["verdict"] != "healthy"
+    for text in (str(status["findings"]), str((await host.http("/readyz")).json())):
+        assert all(f"{other.address}:7946" in text for other in others)
+        assert f"{host.address}:7946" not in text
+        assert "only this node" not in text
+
+
+@pytest.mark.parametrize("has_shared_name", [True, False])
+@simulated()
+async def test_first_host_is_ready_and_names_the_silent_seeds(cluster, monkeypatch, has_shared_name):
+    first, *others = hosts = [cluster.create() for _ in range(3)]
+    for host in hosts:
+        host.settings["join"] = [f"{one.address}:7946" for one in hosts]
+    if has_shared_name:
+        share_name(monkeypatch, hosts)
+    await first.start()
+    await cluster.until(first.is_ready, 10)
+    await assert_names_the_silent(first, others)
+    await others[0].start()
+    await cluster.converge()
+    assert (await first.status())["verdict"] == "healthy"
+
+
+@pytest.mark.parametrize("has_met", [False, True])
+@pytest.mark.parametrize("count", [2, 3])
+@simulated()
+async def test_join_required_keeps_clients_from_hosts_that_reach_nobody(cluster, monkeypatch, count, has_met):
+    hosts = [cluster.create(join_required=True) for _ in range(count)]
+    share_name(monkeypatch, hosts)
+    if has_met:
+        await start_together(hosts)
+        await cluster.converge()
+        for host in hosts:
+            await host.stop()
+    for host in hosts:
+        cluster.links.split(host.name)
+    await start_together(hosts)
+    await stay_ready(hosts, False)
+    await assert_names_the_silent(hosts[0], hosts[1:])
+    cluster.links.heal()
+    await cluster.converge()
+    cluster.links.split(hosts[0].name)
+    await stay_ready(hosts, True)
+
+
+@pytest.mark.parametrize(("alone_s", "stays_ready"), [(1, False), (30, False), (120, True)])
+@simulated()
+async def test_join_required_withdraws_readiness_only_soon_after_the_start(cluster, monkeypatch, alone_s, stays_ready):
+    """DNS lists the pods of one rollout bit by bit, but a later pod's trouble must not cost the first its clients."""
+    first, second = cluster.create(join_required=True), cluster.create()
+    listed = [first]
+    share_name(monkeypatch, listed)
+    await first.start()
+    await cluster.until(first.is_ready, 1)
+    await stay_ready([first], True, alone_s)
+    assert (await first.status())["verdict"] == "healthy"
+    listed.append(second)
+    await trio.sleep(45)
+    await stay_ready([first], stays_ready)
+    await assert_names_the_silent(first, [second])
+
+
+@simulated()
+async def test_join_required_lets_the_last_host_restart(cluster, monkeypatch):
+    listed = [cluster.create(join_required=True) for _ in range(3)]
+    share_name(monkeypatch, listed)
+    await start_together(listed)
+    await cluster.converge()
+    for _ in range(2):
+        await listed.pop().stop()
+    await listed[0].restart()
+    await cluster.until(listed[0].is_ready, 35)
+    await stay_ready(listed, True)
+
+
 # --- rejected by a seed -------------------------------------------------------------------------
 
 

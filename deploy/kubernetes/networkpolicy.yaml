@@ -1,0 +1,28 @@
+# Optional, and not part of the base, because it shuts out every client and member that it does not list.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: shoal
+  labels:
+    app.kubernetes.io/name: shoal
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: shoal
+  policyTypes: [Ingress]
+  ingress:
+    # Gossip needs both protocols. Add an ipBlock for members outside Kubernetes.
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: shoal
+      ports:
+        - {port: 7946, protocol: TCP}
+        - {port: 7946, protocol: UDP}
+    # Clients and Prometheus. Add a namespaceSelector for those in other namespaces.
+    - from:
+        - podSelector:
+            matchLabels:
+              shoal-client: "true"
+      ports:
+        - {port: 4646, protocol: TCP}
