@@ -15,6 +15,11 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: shoal
+      # Kustomize renames these along with the Services; see service-names.yaml.
+      annotations:
+        shoal.headless-service: shoal
+        shoal.http-service: shoal-http
+        shoal.register-service: shoal-register
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -50,13 +55,18 @@ spec:
                   fieldPath: metadata.namespace
             - name: CLUSTER_DOMAIN
               value: cluster.local
-            # Kustomize renames these along with the Services; see service-names.yaml.
             - name: HEADLESS_SERVICE
-              value: shoal
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.annotations['shoal.headless-service']
             - name: HTTP_SERVICE
-              value: shoal-http
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.annotations['shoal.http-service']
             - name: REGISTER_SERVICE
-              value: shoal-register
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.annotations['shoal.register-service']
             - name: SHOAL_NAME
               valueFrom:
                 fieldRef:
@@ -87,7 +97,8 @@ spec:
             # The DNS names of the Services and the pods, in every form that a client's search path completes.
             - name: SHOAL_HTTP_ALLOWED_HOSTS
               value: >-
-                $(SHOAL_NAME),
+                $(SHOAL_NAME), $(SHOAL_NAME).$(POD_NAMESPACE),
+                $(SHOAL_NAME).$(POD_NAMESPACE).svc, $(SHOAL_NAME).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
                 $(HEADLESS_SERVICE), $(HEADLESS_SERVICE).$(POD_NAMESPACE),
                 $(HEADLESS_SERVICE).$(POD_NAMESPACE).svc, $(HEADLESS_SERVICE).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
                 *.$(HEADLESS_SERVICE), *.$(HEADLESS_SERVICE).$(POD_NAMESPACE),

@@ -116,7 +116,7 @@ class Presence:
 
     @property
     def unjoined_reason(self) -> str:
-        """The `join_failure` if it keeps this node from being ready. 
+        """The `join_failure` if it keeps this node from being ready.
 
         A restarted node does not need silent seeds, unless `join_required` is set.
         """

@@ -105,14 +105,13 @@ class Seeds:
         """Called when this node turns out to be the first member."""
         self._was_ready = was_ready
         self._on_progress = on_progress
-        """Called when `rejections` or `has_tried_all` may have changed."""
+        """Called when `rejections`, `has_tried_all` or `may_need_join` may have changed."""
         self.rejections = SeedRejections(live_addresses)
         self.has_tried_all = False
         """Whether every address of the seeds has responded, or has had its time to."""
         self.is_first = False
         """Whether the seeds include this node and the others have failed, so that it has started the cluster."""
         self._on_pause_change = on_pause_change
-        """Called by `pause` and `resume`."""
         self.started = trio.Event()
         """Set by `run`: the node is ready to join."""
         self.discovery_refusal = ""
@@ -198,9 +197,8 @@ class Seeds:
         if not self.is_first or self.joined:
             return ""
         rejections = [attempt.reason for attempt in self._refused.values()]
-        silence = self.silence
-        summary = f"running alone: {silence}" if silence else f"found only this node at {shown}"
-        return "; ".join((summary, *rejections[:REASONS_SHOWN_MAX]))
+        reasons = "; ".join(filter(None, (*rejections[:REASONS_SHOWN_MAX], self.silence)))
+        return f"running alone: {reasons}" if reasons else f"found only this node at {shown}"
 
     def replace(self, seeds: Sequence[str]) -> None:
         """Replace the seeds; the new ones are tried at once."""
@@ -256,6 +254,7 @@ class Seeds:
             if not self.seeds:
                 await changed.wait()
                 continue
+            self._on_progress()  # `may_need_join` may have ended during the backoff
             known = frozenset(self._final)
             is_settled = await self._round() and changed is self._changed
             if self._is_refused_by_all(is_interactive=is_interactive):

@@ -45,6 +45,8 @@ def pod_container() -> dict[str, Any]:
 def pod_environ(name: str, namespace: str = "default", ip: str = "127.0.0.1") -> dict[str, str]:
     """Return the variables of a pod's container, as Kubernetes sets them: `$(NAME)` refers to an earlier one."""
     fields = {"metadata.name": name, "metadata.namespace": namespace, "status.podIP": ip}
+    for key, value in read_kind("StatefulSet")["spec"]["template"]["metadata"]["annotations"].items():
+        fields[f"metadata.annotations['{key}']"] = value
     environ: dict[str, str] = {}
     for each in pod_container()["env"]:
         if "value" in each:

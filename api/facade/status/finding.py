@@ -60,7 +60,10 @@ class Kind(StrEnum):
 
 ADVICE: Final[dict[str, str]] = {
     Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
-    Kind.NOT_JOINED: "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`.",
+    Kind.NOT_JOINED: (
+        "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`. "
+        "If a running member does not respond, open the gossip port for TCP and UDP."
+    ),
     Kind.SEEDS_SILENT: (
         "Start those hosts, or open the gossip port between them for TCP and UDP. "
         "If they are gone for good, remove them from the seeds."

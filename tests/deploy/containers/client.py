@@ -41,7 +41,7 @@ def look_up(url):
 def main(lookup_url, heartbeat_url):
     threading.Thread(target=send_heartbeats, args=(heartbeat_url,), daemon=True).start()
     for _ in range(LOOKUPS_MAX):
-        print(look_up(lookup_url))
+        sys.stdout.write(f"{look_up(lookup_url)}\n")
         time.sleep(LOOKUP_EVERY_S)
 
 

@@ -57,7 +57,7 @@ class Namespace:
         return json.loads(self.shell.attempt(f"kubectl exec {pod} -- shoal {arguments} --json").stdout or "{}")
 
     def live_members(self, pod):
-        members = self.shoal(pod, "members").get("members", ())
+        members = self.shoal(pod, "members")
         return {one["name"]: one["id"] for one in members if one["status"] == "alive"}
 
     def wait_for_cluster(self, pods=PODS):

@@ -1,9 +1,10 @@
-"""A set of namespaces in which a container runtime can neither reach nor reconfigure anything else.
+"""A set of namespaces in which a container runtime leaves this machine's network and settings alone.
 
 A kubelet or a Docker engine expects to own its machine: it writes firewall rules, sysctls, cgroups and files all over
 /var. The sandbox gives it a network without a link to the outside, a cgroup subtree, and private copies of those
 directories (see `sandbox.sh`). Its first process ends when the test closes a pipe, or dies. The kernel then kills all
-the others, and discards the mounts and the network.
+the others, and discards the mounts and the network. A test that is killed leaves its empty cgroups and its directory in
+/var/tmp behind. This is no security boundary: the daemons run as root, on this machine's file system.
 """
 
 import os

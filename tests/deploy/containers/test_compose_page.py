@@ -46,7 +46,7 @@ def test_guide_from_start_to_removal(shell):
         return shell.run(f"{export}\n{script}")
 
     def live_members():
-        members = json.loads(run("docker compose exec n1 shoal members --json"))["members"]
+        members = json.loads(run("docker compose exec n1 shoal members --json"))
         return {one["name"]: one["id"] for one in members if one["status"] == "alive"}
 
     assert set(run(start).split()) >= NODES

@@ -76,7 +76,7 @@ def test_guide_from_install_to_uninstall(namespace):
         scale_down_and_up(namespace)
         assert client.poll() is None
     lookups = Counter(log.read_text().splitlines())
-    print("lookups:", lookups)
+    print("lookups:", lookups)  # noqa: T201
     assert list(lookups) == ["ok"]
 
     ids = namespace.wait_for_cluster()

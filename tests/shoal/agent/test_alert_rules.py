@@ -126,7 +126,7 @@ ALERTS = {
 """Each finding's alert, with the series that show the problem besides `shoal_finding`."""
 
 NO_ALERT = {
-    Kind.SEEDS_SILENT: "It is normal while a cluster is set up. With join_required, ShoalNotJoined fires instead.",
+    Kind.SEEDS_SILENT: "It is normal while a cluster is set up. After a restart, the silent members have alerts.",
     Kind.MEMBER_UNRESPONSIVE: "It describes one status query. A member that stays silent raises ShoalMemberFailed.",
     Kind.TCP_BLOCKED: "Only the status query tests TCP. Missed syncs raise ShoalNotSynced or ShoalViewsDiffer.",
     Kind.PATH_BLOCKED: "Only the status query tests paths. Other members relay, or else ShoalPartition fires.",

@@ -112,7 +112,7 @@ async def test_join_required_keeps_clients_from_hosts_that_reach_nobody(cluster,
     await stay_ready(hosts, True)
 
 
-@pytest.mark.parametrize(("alone_s", "stays_ready"), [(1, False), (30, False), (120, True)])
+@pytest.mark.parametrize(("alone_s", "stays_ready"), [(1, False), (30, False), (61, True)])
 @simulated()
 async def test_join_required_withdraws_readiness_only_soon_after_the_start(cluster, monkeypatch, alone_s, stays_ready):
     """DNS lists the pods of one rollout bit by bit, but a later pod's trouble must not cost the first its clients."""
