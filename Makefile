@@ -181,7 +181,7 @@ test-long: python-clients
 
 test-packages: export SHOAL_PACKAGES = 1
 test-packages: setup
-	$(PYTEST) tests/deploy
+	$(PYTEST_LONG) tests/deploy
 
 # Tracing slows the agents down enough to fail a test with a deadline, so a failure does not stop the report.
 coverage: export COVERAGE_FILE = $(CURDIR)/.coverage
