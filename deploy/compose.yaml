@@ -32,6 +32,7 @@ services:
       dockerfile: deploy/Dockerfile
     entrypoint: [sh, -c, "test -e /keys/cluster.key || exec shoal keys new /keys/cluster.key"]
     volumes: ["keys:/keys"]
+    tmpfs: [/data] # otherwise the image's VOLUME leaves an anonymous volume behind
     healthcheck:
       disable: true
 

@@ -80,7 +80,8 @@ def test_guide_from_install_to_uninstall(namespace):
     assert list(lookups) == ["ok"]
 
     ids = namespace.wait_for_cluster()
-    namespace.run(f"kubectl delete pod {' '.join(PODS)}")
+    # kubectl waits for one pod after another, and would wait forever for one that has already been replaced.
+    namespace.run(f"kubectl delete pod --wait=false {' '.join(PODS)}")
     assert namespace.wait_for_cluster() == ids
     namespace.wait("Prometheus scrapes the new pods", lambda: namespace.scraped_pods() == PODS)
 
