@@ -529,7 +529,7 @@ class Node:
         coalesce: bool = False,
         wait_s: float | None = None,
     ) -> UserEvent:
-        """Fire an event to all members, including this one. Returns once it is queued.
+        """Fire an event to all members, including this one. Waits for capacity, and returns once it is queued.
 
         A member shows the event to its readers only if it matches every filter. Patterns are regular expressions in
         Go's syntax, and are not anchored.
@@ -562,7 +562,7 @@ class Node:
         )
 
     def subscribe(self, name: str | None = None, *, replay: bool = False) -> Subscription:
-        """Return an async iterator of `UserEvent` and `EventsLost` that starts at this call.
+        """Return an iterator of `UserEvent` and `EventsLost` that starts at this call. Each reader gets every event.
 
         In the first minute after a restart, the first subscription to each name starts at the restart instead, so that
         it gets the events that the node has caught up on.
@@ -592,22 +592,31 @@ class Node:
             timeout: Seconds. The default grows with the cluster: 3.2 s for up to nine members on a LAN.
 
         Returns:
-            An async iterator of `QueryAck` and `QueryResponse`. It ends with a `QuerySummary` as soon as every member
-            has finished, or at the timeout.
+            An iterator of `QueryAck` and `QueryResponse`. It ends with a `QuerySummary` as soon as every member
+            has finished, or at the timeout. Closing the iterator cancels the query.
 
         Raises:
             InvalidRequest: if a limit is exceeded or a pattern is invalid.
             TooManyQueries: if too many queries are open.
+            NodeEnded: if the node stops before the query ends.
         """
         self._lifetime.require_open()
         return self.messaging.query(name, payload, nodes=nodes, tags=tags, timeout=timeout)
 
     def respond(self, name: str | None = None) -> Responder:
-        """Receive the queries with this name, or all queries, until the returned responder is closed.
+        """Register as a responder, and return an iterator over the queries that this node receives.
+
+        Use the iterator in a `with` block. Until it is closed, the sender of each query waits for the program to
+        respond or decline.
+
+        On a `Node`, a response is not awaited:
 
             with node.respond("load") as queries:
                 async for query in queries:
                     query.respond(b"0.42")
+
+        Args:
+            name: Only queries with exactly this name. By default, all queries.
 
         Raises:
             TooManyQueries: if the node has too many responders.
@@ -628,7 +637,7 @@ class Node:
         await self.messaging.send(member, payload, timeout=timeout)
 
     def messages(self) -> Inbox:
-        """Return the node's inbox, an async iterator of `Message`. Each message goes to one reader."""
+        """Return an iterator over the node's unread direct messages. Each `Message` goes to only one reader."""
         return self.messaging.messages()
 
     # --- ending ---------------------------------------------------------------------------------

@@ -91,15 +91,23 @@ class Cluster(BaseCluster):
         self.ask(lambda node: node.joined(timeout))
 
     def join(self, addresses: Addresses, timeout: float = JOIN_TIMEOUT_S) -> list[Attempt]:
-        """Join through one address or several, and return one result for each, in order.
+        """Join through one address or several, and return one `Attempt` for each, in order.
+
+        Args:
+            addresses: Gossip addresses or DNS names, as "host", "host:port" or "[IPv6]:port".
+            timeout: The time limit for the whole call, in seconds.
 
         Raises:
-            ConnectionError: every attempt failed, or did not finish within `timeout` seconds.
+            StoreError: if the node joined but could not record it, so it may not rejoin after a restart.
+            ConnectionError: if every attempt failed, or did not finish within `timeout` seconds.
         """
         return self.ask(lambda node: join(node.facade, addresses, timeout))
 
     def leave(self) -> None:
-        """Announce a leave; return when it has spread, after 5 s at most. `join` brings the node back."""
+        """Leave the cluster gracefully. Returns once the announcement has spread, after five seconds at most.
+
+        On a `Cluster`, the node keeps running and serves lookups from its own services. `join` brings it back.
+        """
         self._engine.leave().result()
 
     def close_for_restart(self, grace_s: float | None = None) -> None:
@@ -114,10 +122,19 @@ class Cluster(BaseCluster):
         self.close()
 
     def set_tags(self, changed: Mapping[str, str] | None = None, deleted: Iterable[str] = ()) -> dict[str, str]:
-        """Change this node's tags, which all members see; return all of them.
+        """Change this node's tags. The change is gossiped to all members and survives restarts.
+
+        Args:
+            changed: Tags to add or overwrite.
+            deleted: Names of tags to remove.
+
+        Returns:
+            All tags after the change.
 
         Raises:
-            InvalidRequest: a key is reserved or a limit is exceeded; nothing changed.
+            InvalidRequest: if a tag is reserved or a limit is exceeded. The size limits are lower while a member runs
+                an older release. Nothing is changed.
+            StoreError: if the tags cannot be stored. Nothing is changed.
         """
         return self.ask(lambda node: node.set_tags(changed, deleted))
 
@@ -194,13 +211,13 @@ class Cluster(BaseCluster):
     def instances(
         self, service: str, *, tags: Iterable[str] = (), passing: bool = False, failover: bool = False
     ) -> list[Instance]:
-        """Return the instances of a service on live members.
+        """Return the instances of a service on live members and external nodes.
 
         Right after a start this waits for the first catalog sync. If no member responds, then after 30 seconds at most
         it returns the instances that this node knows.
 
         Args:
-            service: The service's name.
+            service: The service's name. As in DNS, names and tags ignore case.
             tags: Keep only the instances that have all of these service tags.
             passing: Keep only those whose checks all pass. Use this to choose where to send requests.
             failover: Keep only the instances that are not critical and are in this node's datacenter, or else in the
@@ -271,7 +288,8 @@ class Cluster(BaseCluster):
     ) -> "Stream[list[Instance] | None]":
         """Return an iterator that yields what `instances` returns: at once, and again whenever it changes.
 
-        `timeout` works as in `watch`.
+        Args:
+            timeout: If given, the iterator yields None after this many seconds without a change.
         """
         return Stream(self._open_instances(name, passing, tags, failover), timeout)
 
@@ -293,7 +311,7 @@ class Cluster(BaseCluster):
 
         Raises:
             InvalidRequest: if a kind is unknown.
-            NodeEnded: if the cluster is not running.
+            NodeEnded: if the node is not running.
         """
         self._engine.check()
         return (UntimedChanges if timeout is None else Changes)(self._engine.view, timeout, parse_kinds(kinds))
@@ -308,18 +326,21 @@ class Cluster(BaseCluster):
         service: str | None = None,
         coalesce: bool = False,
     ) -> UserEvent:
-        """Send an event to all members, including this one. Waits while this node's event window is full.
+        """Fire an event to all members, including this one. Waits for capacity, and returns once it is queued.
+
+        A member shows the event to its readers only if it matches every filter. Patterns are regular expressions in
+        Go's syntax, and are not anchored.
 
         Args:
-            name: What subscribers select by.
+            name: The event's name.
             payload: Up to 8 KiB.
-            nodes: If given, only members with these names deliver the event.
-            tags: Only members whose tags match these regular expressions deliver it.
-            service: Only members with a service that matches this regular expression deliver it.
-            coalesce: Lets receivers skip the event if a newer one with its name follows at once.
+            nodes: Exact member names or IDs.
+            tags: A pattern for the value of each tag. A missing tag counts as empty.
+            service: A pattern for the ID or name of one of the member's services.
+            coalesce: Let receivers hold the event for up to three seconds, and drop it if a later one has its name.
 
         Raises:
-            InvalidRequest: a limit is exceeded or a filter is invalid; nothing was sent.
+            InvalidRequest: if a limit is exceeded or a pattern is invalid.
         """
         return self.ask(
             lambda node: node.fire(name, payload, nodes=nodes, tags=tags, service=service, coalesce=coalesce)
@@ -336,10 +357,15 @@ class Cluster(BaseCluster):
     def subscribe(
         self, name: str | None = None, *, replay: bool = False, timeout: float | None = None
     ) -> "Stream[UserEvent | EventsLost | None]":
-        """Return an iterator over the user events from now on, or those with one name. Each reader gets all of them.
+        """Return an iterator of `UserEvent` and `EventsLost` that starts at this call. Each reader gets every event.
 
-        With `replay`, it starts with the past events that the node still has.
-        `timeout` works as in `watch`.
+        In the first minute after a restart, the first subscription to each name starts at the restart instead, so that
+        it gets the events that the node has caught up on.
+
+        Args:
+            name: Only events with exactly this name. By default, all events.
+            replay: Also yield the events that the node or the cluster still holds, even from before the join.
+            timeout: If given, the iterator yields None after this many seconds without an event.
         """
         return Stream(open_events(self._engine, name, replay), timeout)
 
@@ -352,14 +378,23 @@ class Cluster(BaseCluster):
         tags: Mapping[str, str] | None = None,
         timeout: float | None = None,
     ) -> "Stream[QueryResult]":
-        """Send a query, and return an iterator over its acks and responses, which ends with a `QuerySummary`.
+        """Ask the alive and suspect members, including this one. The query starts at this call.
 
-        `nodes` and `tags` select members as in `fire`. The query ends when all of them have finished, or after
-        `timeout` seconds. Closing the iterator cancels it.
+        Args:
+            name: The query's name.
+            payload: Up to 8 KiB.
+            nodes: Ask only the members with these exact names or IDs.
+            tags: Ask only the members whose tags match these patterns, as in `fire`.
+            timeout: Seconds. The default grows with the cluster: 3.2 s for up to nine members on a LAN.
+
+        Returns:
+            An iterator of `QueryAck` and `QueryResponse`. It ends with a `QuerySummary` as soon as every member
+            has finished, or at the timeout. Closing the iterator cancels the query.
 
         Raises:
-            InvalidRequest, TooManyQueries: the query was not sent.
-            NodeEnded: the node stopped before the query ended.
+            InvalidRequest: if a limit is exceeded or a pattern is invalid.
+            TooManyQueries: if too many queries are open.
+            NodeEnded: if the node stops before the query ends.
         """
         return Stream(open_query(self._engine, name, payload, nodes, tags, timeout).wait_open())
 
@@ -368,20 +403,29 @@ class Cluster(BaseCluster):
     @overload
     def respond(self, name: str | None = None, *, timeout: float) -> "Stream[ThreadQuery | None]": ...
     def respond(self, name: str | None = None, *, timeout: float | None = None) -> "Stream[ThreadQuery | None]":
-        """Register as a responder to all queries, or those with one name, and return an iterator over them.
+        """Register as a responder, and return an iterator over the queries that this node receives.
 
-        Use it in a `with` block: until it is closed, askers wait for it to respond or decline.
-        `timeout` works as in `watch`.
+        Use the iterator in a `with` block. Until it is closed, the sender of each query waits for the program to
+        respond or decline.
+
+        Args:
+            name: Only queries with exactly this name. By default, all queries.
+            timeout: If given, the iterator yields None after this many seconds without a query.
+
+        Raises:
+            TooManyQueries: if the node has too many responders.
         """
         timeout = _read_timeout(timeout)  # before there is a responder that askers would wait for
         return Stream(open_responder(self._engine, name, ThreadQuery), timeout)
 
     def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
-        """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns when its node has acknowledged it.
+        """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns once it is in that member's inbox.
 
         Raises:
-            InvalidRequest: the payload is too large.
-            SendFailed: the member is not live, runs an older release, or did not acknowledge within `timeout` seconds.
+            InvalidRequest: if the payload is too large.
+            UnknownMember: if no live member has that name or ID.
+            UnsupportedMember: if the member runs a version without direct messages.
+            SendFailed: if the member did not acknowledge the message within `timeout` seconds, or its inbox is full.
         """
         self.ask(lambda node: node.send(identify(member), payload, timeout=timeout))
 
@@ -390,9 +434,10 @@ class Cluster(BaseCluster):
     @overload
     def messages(self, *, timeout: float) -> "Stream[Message | None]": ...
     def messages(self, *, timeout: float | None = None) -> "Stream[Message | None]":
-        """Return an iterator over the node's unread direct messages. Each message goes to only one reader.
+        """Return an iterator over the node's unread direct messages. Each `Message` goes to only one reader.
 
-        `timeout` works as in `watch`.
+        Args:
+            timeout: If given, the iterator yields None after this many seconds without a message.
         """
         return Stream(self._share_inbox(), timeout, is_shared=True)
 

@@ -63,37 +63,57 @@ class BaseCluster:
 
     @property
     def is_isolated(self) -> bool:
-        """Whether this node has lost all of two or more peers to silence. Raises as `members`."""
+        """True if this node has lost all of two or more peers to silence, and is probably cut off from them.
+
+        On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
+        """
         return self._engine.node.is_isolated
 
     @property
     def is_partial(self) -> bool:
-        """Whether live members and their services may be missing from this node's view. Raises as `members`."""
+        """True if this node may be missing live members and their services: it has not synced yet, or is cut off.
+
+        On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
+        """
         return self._engine.node.is_partial
 
     def members(self, *statuses: str | Iterable[str]) -> list[Member]:
-        """Return all members, or those with the given statuses (such as "alive"), oldest first. This never blocks.
+        """Return the members, including this node, oldest ID first.
+
+        On a `Cluster`, this never blocks. It raises `NodeEnded` if the cluster is not started, has ended, or belongs to
+        the process that this one was forked from.
+
+        Args:
+            statuses: If given, return only the members that have one of these statuses, such as "alive".
 
         Raises:
-            InvalidRequest: a status is unknown.
-            NodeEnded: the cluster is not started, or has ended, or belongs to the process that this was forked from.
+            InvalidRequest: if a status is unknown.
         """
         self._engine.check()
         wanted = as_statuses(statuses)
         return [member for member in self._engine.view.members() if not wanted or member.status in wanted]
 
     def member(self, name: str) -> Member | None:
-        """Return the member with this name or ID, or None. Raises the same errors as `members`."""
+        """Return the member with this name or ID, or None.
+
+        On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
+        """
         name = identify(name or "")
         return next((member for member in self.members() if name in (member.name, member.id)), None)
 
     @property
     def local(self) -> Member:
-        """This node itself. Raises as `members`."""
+        """This node's own entry in the member list.
+
+        On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
+        """
         return next(member for member in self.members() if member.is_local)
 
     def tags(self) -> dict[str, str]:
-        """Return this node's tags. This never blocks. Raises as `members`."""
+        """Return this node's tags, except the reserved `region` and `dc`.
+
+        On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
+        """
         return dict(self.local.tags)
 
     def read(self, function: Callable[[Node], T]) -> T:

@@ -198,8 +198,12 @@ class Node(BaseNode):
     ) -> list[Attempt]:
         """Join through one address or several, and return one `Attempt` for each, in order.
 
-        Failing to reach an address is not an error: check the attempt's `joined` and `reason`. `timeout` limits the
-        whole call, and `timeout_s` is its deprecated name.
+        On a `Node`, the call returns even if every attempt failed: check each attempt's `joined` and `reason`.
+
+        Args:
+            addresses: Gossip addresses or DNS names, as "host", "host:port" or "[IPv6]:port".
+            timeout: The time limit for the whole call, in seconds.
+            timeout_s: The deprecated name for `timeout`.
 
         Raises:
             StoreError: if the node joined but could not record it, so it may not rejoin after a restart.
@@ -216,7 +220,8 @@ class Node(BaseNode):
         """Mark a failed member as left. Returns False if there is no such member.
 
         Args:
-            member: The member, or its name or ID. It can be the first positional argument.
+            member: The member, or its name or ID.
+            node: Another name for `member`, which receives the first positional argument.
             prune: Also remove it from the member list.
         """
         if (node is _OMITTED) == (member is _OMITTED):
@@ -446,7 +451,7 @@ class Node(BaseNode):
 
         Raises:
             InvalidRequest: if a kind is unknown.
-            NodeEnded: if the node has stopped.
+            NodeEnded: if the node is not running.
         """
         return Changes(self._current_view(), parse_kinds(kinds))
 
