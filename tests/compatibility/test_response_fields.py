@@ -1,0 +1,76 @@
+"""`Client` requires no response field that a released agent may omit."""
+
+import json
+from collections.abc import Mapping, Sequence
+from importlib import import_module
+from pkgutil import iter_modules
+from typing import NotRequired, TypedDict
+
+import pytest
+
+from shoal import client
+from shoal.api.native import answers
+from tests.compatibility.recordings import read_recordings
+from tests.compatibility.response_fields import RECORDINGS, describe, field_paths
+
+RELEASES = [release for release in read_recordings() if release != "0.1.0-build1"]
+"""The first build cannot be part of a current cluster."""
+NEVER_DECODED = {"RefusalAnswer", "Options", "WaitResult"}
+"""The client reads error responses without a type, and builds the other two itself."""
+
+
+def newly_required(released, current):
+    """Return the paths that are required now, and that the release may omit from an object that it sends."""
+    known = {path.removesuffix("?") for path in released}
+    found = []
+    for path in current:
+        parent = path.rpartition(".")[0]
+        is_parent_sent = not parent or parent in known
+        is_required = not path.endswith("?")
+        if is_parent_sent and is_required and path not in released:
+            found.append(path)
+    return found
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_client_requires_only_released_fields(release):
+    """If a release has no file, `response_fields` has the command that writes it."""
+    released = json.loads((RECORDINGS / f"{release}.json").read_text())
+    current = describe(answers)
+    breaking = []
+    for name in sorted(released.keys() - NEVER_DECODED):
+        assert name in current, f"keep {name} as an alias, so that its fields are still compared"
+        paths = newly_required(released[name].split(), current[name].split())
+        breaking += [f"{name}.{path}" for path in paths]
+    assert not breaking, f"an agent of {release} may omit these fields, so declare them NotRequired: {breaking}"
+
+
+def test_client_has_no_other_response_types():
+    """A type that is missing from `answers` would never be recorded."""
+    recorded = describe(answers)
+    for found in iter_modules(client.__path__, "shoal.client."):
+        used = describe(import_module(found.name))
+        assert used.keys() - NEVER_DECODED <= recorded.keys(), found.name
+
+
+class Inner(TypedDict):
+    name: str | None
+
+
+class Outer(TypedDict):
+    id: int
+    groups: NotRequired[Mapping[str, Sequence[Inner | None]]]
+
+
+@pytest.mark.parametrize(
+    ("released", "breaking"),
+    [
+        pytest.param("id groups? groups.name", [], id="unchanged"),
+        pytest.param("id", [], id="new optional object"),
+        pytest.param("", ["id"], id="new required field"),
+        pytest.param("id?", ["id"], id="no longer optional"),
+        pytest.param("id groups?", ["groups.name"], id="new nested field"),
+    ],
+)
+def test_comparison_finds_new_required_fields(released, breaking):
+    assert newly_required(released.split(), field_paths(Outer)) == breaking
