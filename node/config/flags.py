@@ -16,6 +16,7 @@ DIRECTORY_HELP = (
     "Directory of additional TOML files (*.toml) and Consul service and check definitions (*.json, *.hcl). They are "
     "read in name order, after --config."
 )
+SETTINGS_POINTER = "This command also accepts every setting that `shoal agent --help` lists."
 
 
 class SettingsCommand(click.Command):
@@ -37,6 +38,25 @@ class SettingsCommand(click.Command):
             if record is not None:
                 sections["Options" if setting is None else setting.group].append(record)
         return {name: records for name, records in sections.items() if records}
+
+
+class UnlistedSettingsCommand(click.Command):
+    """A command that accepts the agent's settings, but whose help points to `shoal agent` instead of listing them.
+
+    The options are not marked as hidden, because click leaves hidden options out of shell completion.
+    """
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        with formatter.section("Options"):
+            formatter.write_dl(self.listed_options(ctx))
+        formatter.write_paragraph()
+        formatter.write_text(SETTINGS_POINTER)
+
+    def listed_options(self, ctx: click.Context) -> list[tuple[str, str]]:
+        """Return the help records of the options that are not settings."""
+        options = [parameter for parameter in self.get_params(ctx) if isinstance(parameter, click.Option)]
+        records = [option.get_help_record(ctx) for option in options if option.name not in BY_KEY]
+        return [record for record in records if record is not None]
 
 
 def config_flags(command: Command) -> Command:

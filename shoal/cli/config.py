@@ -20,7 +20,7 @@ from shoal.cli.session import Session, agent_command
 from shoal.client.token_file import candidate_directories
 from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.display import definition_as_json, describe_definition, value_as_json
-from shoal.node.config.flags import config_flags
+from shoal.node.config.flags import UnlistedSettingsCommand, config_flags
 from shoal.node.config.inherited import SHARED, inherit_settings
 from shoal.node.config.load import Loaded, Source, load
 from shoal.node.config.schema import show_value
@@ -50,7 +50,7 @@ def config() -> None:
 config.add_command(monitoring)
 
 
-@config.command(short_help="Validate the configuration.")
+@config.command(cls=UnlistedSettingsCommand, short_help="Validate the configuration.")
 @config_flags
 def check(**flags: object) -> None:
     """Validate the configuration that `shoal agent` would use with the same flags.
@@ -69,7 +69,7 @@ def check(**flags: object) -> None:
     print_text(f"the configuration is valid; its files define {counts}")
 
 
-@config.command(short_help="Show each setting and its source.")
+@config.command(cls=UnlistedSettingsCommand, short_help="Show each setting and its source.")
 @json_option
 @config_flags
 def show(as_json: bool, **flags: object) -> None:

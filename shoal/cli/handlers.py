@@ -11,7 +11,7 @@ from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import format_payload, json_option, print_json, print_table, print_text
 from shoal.cli.root import Failure
 from shoal.node.config.config import Config
-from shoal.node.config.flags import SettingsCommand, config_flags
+from shoal.node.config.flags import UnlistedSettingsCommand, config_flags
 from shoal.node.config.load import load
 from shoal.node.config.schema import Kind, show_value
 from shoal.protocol.error import InvalidRequest
@@ -36,7 +36,7 @@ def handlers() -> None:
     """
 
 
-@handlers.command("list", cls=SettingsCommand, short_help="List the configured handlers.")
+@handlers.command("list", cls=UnlistedSettingsCommand, short_help="List the configured handlers.")
 @json_option
 @config_flags
 def list_handlers(as_json: bool, **flags: object) -> None:
@@ -58,7 +58,7 @@ def list_handlers(as_json: bool, **flags: object) -> None:
         print_table(("Name", "Events", "Timeout", "Runs"), rows)
 
 
-@handlers.command(cls=SettingsCommand, short_help="Run handlers once with a sample event.")
+@handlers.command(cls=UnlistedSettingsCommand, short_help="Run handlers once with a sample event.")
 @click.argument("event")
 @click.argument("payload", default="")
 @click.option("--only", metavar="NAME", help="Run only the handler with this name.")

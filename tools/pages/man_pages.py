@@ -9,9 +9,10 @@ import click
 
 from shoal.cli.root import COMMANDS, shoal
 from shoal.cli.session import AGENT_OPTIONS
-from shoal.node.config.flags import SettingsCommand
+from shoal.node.config.flags import SettingsCommand, UnlistedSettingsCommand
 from shoal.node.version import VERSION
 from tests.support import ROOT
+from tools.pages.reference import connects_to_agent
 
 PAGES = ROOT / "docs" / "man"
 LETTERS = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", "~": r"\(ti", "^": r"\(ha", "…": "..."}
@@ -20,6 +21,7 @@ DATE = "YYYY-MM-DD"
 """Stands for the day on which a page last changed."""
 UNFILLED = "\b"
 """Click's mark of a paragraph whose lines stay as they are."""
+SETTINGS_POINTER = ".PP\nThis command also accepts every setting in\n.BR shoal\\-agent (1).\n"
 
 Options = list[tuple[str, str]]
 
@@ -57,6 +59,8 @@ def _command_page(command: click.Command, ctx: click.Context) -> Iterator[str]:
         for one, inner in below:
             yield f".SS {_escape(inner.command_path)}\n" + _text(one.help or "")
             yield from _list_options(_own_options(one, inner)[:-1])  # the last is --help
+            if isinstance(one, UnlistedSettingsCommand):
+                yield SETTINGS_POINTER
     yield ".SH OPTIONS\n"
     if isinstance(command, SettingsCommand):
         for name, found in command.option_sections(ctx).items():
@@ -87,11 +91,17 @@ def _synopsis(command: click.Command, ctx: click.Context) -> str:
 
 
 def _own_options(command: click.Command, ctx: click.Context) -> Options:
+    if isinstance(command, UnlistedSettingsCommand):
+        return command.listed_options(ctx)
+    if not connects_to_agent(command):
+        return _options(command, ctx, lambda _: True)
     return _options(command, ctx, lambda name: name not in AGENT_OPTIONS)
 
 
 def _shared_options(command: click.Command, ctx: click.Context) -> Options:
     """Return the options of each command that asks an agent."""
+    if not connects_to_agent(command):
+        return []
     return _options(command, ctx, AGENT_OPTIONS.__contains__)
 
 
