@@ -8,11 +8,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_network
 
+from shoal.node.config.consul.candidates import report_candidates
 from shoal.node.config.consul.host_addresses import HostAddress, default_interface, list_addresses
 from shoal.node.config.consul.sockaddr import expand
 from shoal.node.config.interface import interface_host
 from shoal.node.config.translation import Translation, complete_address
 
+_SERF_TEMPLATE = "{{ GetPrivateIP }}"
 _PRIVATE_FOR_CONSUL = tuple(map(ip_network, (
     "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24", "192.0.2.0/24",
     "192.168.0.0/16", "::1/128", "fe80::/10", "fc00::/7", "fec0::/10", "2001:db8::/32",
@@ -34,7 +36,7 @@ def choose_as_consul(version: int) -> HostAddress:
 def choose_as_serf() -> HostAddress:
     """Return the preferred private address. Raises ValueError where Serf would not start."""
     try:
-        (host,) = expand("{{ GetPrivateIP }}")
+        (host,) = expand(_SERF_TEMPLATE)
     except ValueError:
         raise ValueError("no preferred private address was found on this machine") from None
     return next(one for one in list_addresses() if str(one.ip) == host)
@@ -60,7 +62,13 @@ def keep_advertised(
             host = chosen.interface
     result.set(source, "advertise", complete_address(host, port))
     if "advertise" in result.settings:
-        result.notes.append(f"{source}: `advertise` selects {chosen.ip}, which {product} chooses on this machine.")
+        result.notes.append(f"{source}: `advertise` selects {chosen.ip}, which {product} is likely to choose.")
+
+
+def keep_advertised_by_serf(result: Translation, port: int) -> None:
+    """Make the node advertise the preferred private address, and list the others that Serf might choose."""
+    keep_advertised(result, "bind", "Serf", choose_as_serf, port)
+    report_candidates("bind", "advertise", _SERF_TEMPLATE, result, is_used="advertise" in result.settings)
 
 
 def _active_addresses(version: int) -> list[HostAddress]:

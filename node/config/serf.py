@@ -151,9 +151,9 @@ class SerfTranslation(Translation):
         elif "bind" in self._serf and "bind" not in self.settings:
             self.notes.append("bind is not set, so the node will listen on every interface. Set it to an IP address.")
         elif host == "0.0.0.0" and "advertise" not in self._serf:
-            from shoal.node.config.advertised import choose_as_serf, keep_advertised  # an agent does not need psutil
+            from shoal.node.config.advertised import keep_advertised_by_serf  # an agent does not need psutil
 
-            keep_advertised(self, "bind", "Serf", choose_as_serf, port)
+            keep_advertised_by_serf(self, port)
         if "advertise" in self._serf and "advertise" not in self.settings:
             self.notes.append("advertise is not set, so the node may advertise another address than Serf does.")
         port = port or DEFAULT_GOSSIP_PORT

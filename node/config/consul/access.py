@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
+from shoal.node.config.consul.candidates import report_candidates
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.consul.sockaddr import expand
 from shoal.node.config.schema import DEFAULT_CONSUL_PORT, DEFAULT_DNS_PORT, DEFAULT_HTTP_PORT
@@ -122,6 +123,7 @@ def _find_listeners(values: Mapping[str, Any], protocol: str, result: Translatio
     source = f"addresses.{protocol}" if values.get(f"addresses.{protocol}") else "client_addr"
     left_out = f"{source} was left out for {protocol.upper()}"
     text = values.get(source, _LOOPBACK)
+    key = "dns" if protocol == "dns" else "consul_http"
     try:
         hosts = expand(text)
     except ValueError as error:
@@ -129,6 +131,7 @@ def _find_listeners(values: Mapping[str, Any], protocol: str, result: Translatio
         has_loopback = _LOOPBACK in text.split()
         exception = f", except for {_LOOPBACK}" if has_loopback else ""
         result.notes.append(f"{left_out}{exception}: {error}.")
+        report_candidates(source, key, text, result, is_used=False)
         return [Address(_LOOPBACK, port)] if has_loopback else []
     listeners = []
     for number, host in enumerate(hosts, 1):
@@ -138,6 +141,7 @@ def _find_listeners(values: Mapping[str, Any], protocol: str, result: Translatio
             result.notes.append(f"{left_out}: entry {number} is not an IP address. Shoal has no Unix sockets.")
     if "{{" in text:
         result.notes.append(f"{source}: for {protocol.upper()}, its template was evaluated on this machine.")
+    report_candidates(source, key, text, result, is_used=bool(listeners))
     if Address("0.0.0.0", port) in listeners:  # it covers the other IPv4 addresses
         listeners = [one for one in listeners if one.host == "0.0.0.0" or ":" in one.host]
     return list(dict.fromkeys(listeners))

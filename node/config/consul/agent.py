@@ -8,6 +8,7 @@ from typing import Any
 
 from shoal.node.config.advertised import choose_as_consul, keep_advertised
 from shoal.node.config.consul.access import translate_access
+from shoal.node.config.consul.candidates import report_candidates, report_interface_candidates
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.consul.keys import NO_COUNTERPART, TOP_LEVEL
 from shoal.node.config.consul.services import translate_definitions
@@ -123,15 +124,18 @@ def _advertise_bind_addr(values: Mapping[str, Any], port: int, result: Translati
 def _set_host(source: str, key: str, text: str, port: int, result: Translation) -> None:
     if interface := find_interface(text):
         result.settings[key] = f"{interface}:{port}"  # even if it is absent: the agent may run on another machine
+        report_interface_candidates(source, key, interface, result)
         return
     try:
         hosts = expand(text)
     except ValueError as error:
         result.notes.append(f"{source} was left out: {error}.")
+        report_candidates(source, key, text, result, is_used=False)
         return
     result.set(source, key, complete_address(" ".join(hosts).removeprefix("[").removesuffix("]"), port))
     if "{{" in text:
         result.notes.append(f"{source}: the template was replaced with the current address of this machine.")
+    report_candidates(source, key, text, result, is_used=key in result.settings)
 
 
 def _add_seed(source: str, seed: str, port: int, result: Translation) -> None:
@@ -145,6 +149,7 @@ def _add_seed(source: str, seed: str, port: int, result: Translation) -> None:
         is_seed_source(seed) or is_seed_source(address) or not _PLAIN_ADDRESS.fullmatch(address) or " " in seed.strip()
     ):
         result.notes.append(f"{source} was left out. It is not an address or a host name.")
+        report_candidates(source, "join", seed, result, is_used=False)
     else:
         result.add(source, "join", [complete_address(address, port)])
 
@@ -158,10 +163,13 @@ def _translate_names(values: Mapping[str, Any], result: Translation) -> None:
     ttls = values.get("dns_config.service_ttl", {})
     result.add("dns_config.service_ttl", "dns_service_ttls", (f"{name}={ttl}" for name, ttl in ttls.items()))
     for recursor in dict.fromkeys(values.get("recursors", ())):
+        before = result.settings.get("dns_recursors")
         try:
             result.add("recursors", "dns_recursors", expand(recursor))
         except ValueError as error:
             result.notes.append(f"recursors: an entry was left out: {error}.")
+        is_used = result.settings.get("dns_recursors") != before
+        report_candidates("recursors", "dns_recursors", recursor, result, is_used=is_used)
 
 
 def _list_others(paths: list[str], result: Translation) -> None:

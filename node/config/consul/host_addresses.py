@@ -61,9 +61,18 @@ def default_interface() -> str:
     Raises:
         ValueError: the routes cannot be read, as on macOS.
     """
+    return next(iter(default_interfaces()), "")
+
+
+def default_interfaces() -> list[str]:
+    """Return the interface of every IPv4 default route, with the lowest metric first.
+
+    Raises:
+        ValueError: the routes cannot be read.
+    """
     try:
         _, *rows = map(str.split, ROUTES.read_text().splitlines())
     except OSError:
         raise ValueError("its template depends on the default route, which Shoal cannot read here") from None
     defaults = [(int(metric), name) for name, _, _, _, _, _, metric, mask, *_ in rows if mask == _ANY]
-    return min(defaults)[1] if defaults else ""
+    return [name for _, name in sorted(defaults)]

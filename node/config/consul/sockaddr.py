@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from shoal.node.config.consul.host_addresses import HostAddress, default_interface, list_addresses
+from shoal.node.config.consul.host_addresses import HostAddress, default_interface, default_interfaces, list_addresses
 
 TEMPLATE = re.compile(r"\{\{-?([^{}]*?)-?\}\}")
 _INTERFACE_IP = re.compile(r'\s*\{\{-?\s*GetInterfaceIP\s+["`]([\w.:-]+)["`]\s*-?\}\}\s*')
@@ -18,6 +18,7 @@ _UNSUPPORTED = "Shoal cannot evaluate this template"
 _RFC_NETWORKS = {"1918": "10.0.0.0/8|172.16.0.0/12|192.168.0.0/16", "4193": "fc00::/7", "6598": "100.64.0.0/10"}
 _INTERFACE_FLAGS = frozenset({"up", "loopback", "broadcast", "multicast"})
 _FORWARDABLE_FLAGS = frozenset({"forwardable", "global unicast"})
+_POSITIONAL_STAGES = frozenset({"sort", "limit", "offset", "unique"})
 _SORT_KEYS: dict[str, Callable[[HostAddress], Any]] = {
     "address": lambda one: (one.ip.version, one.ip.packed),
     "default": lambda one: one.interface != default_interface(),
@@ -61,6 +62,46 @@ def expand(text: str) -> list[str]:
     return expanded.split()
 
 
+def find_candidates(pipeline: str) -> list[HostAddress]:
+    """Return the distinct addresses that the text between a template's braces could select, in any order.
+
+    Only filters rule an address out. Stages that select by position do not, because Consul may order the addresses
+    differently. The result is empty if Shoal cannot evaluate the source or a filter, or does not know a stage.
+    """
+    source, *stages = _split(pipeline)
+    try:
+        found = _read_candidates(source)
+        for stage in stages:
+            if stage and stage[0] in _POSITIONAL_STAGES:
+                continue
+            if stage != ["attr", "address"]:
+                found = _apply(stage, found)
+    except ValueError:
+        return []
+    by_ip = {one.ip: one for one in found}
+    return list(by_ip.values())
+
+
+def _read_candidates(words: list[str]) -> list[HostAddress]:
+    """Return the addresses of a source before it prefers one address or one default route."""
+    match words:
+        case ["GetDefaultInterfaces"]:
+            names = default_interfaces()
+            return [one for one in list_addresses() if one.interface in names]
+        case ["GetInterfaceIP", pattern]:
+            return _usable_addresses(pattern)
+        case [function] if parts := re.fullmatch(r"Get(Private|Public)(IP|Interfaces)", function):
+            found = _read_source([f"Get{parts[1]}IPs"])
+            return [one for one in found if "up" in one.flags]
+    return _read_source(words)
+
+
+def _usable_addresses(pattern: str) -> list[HostAddress]:
+    """Return the addresses among which `GetInterfaceIP` chooses."""
+    named = [one for one in _read_source(["GetInterfaceIPs", pattern]) if not one.ip.is_link_local]
+    return [one for one in named if one.is_forwardable] or named
+
+
 def _evaluate(pipeline: str) -> str:
     source, *stages = _split(pipeline)
     found = _read_source(source)
@@ -90,8 +131,7 @@ def _read_source(words: list[str]) -> list[HostAddress]:
         case ["GetInterfaceIPs", pattern]:
             return _sort([one for one in everything if _has_name(one, pattern)], "type,size")
         case ["GetInterfaceIP", pattern]:
-            named = [one for one in _read_source(["GetInterfaceIPs", pattern]) if not one.ip.is_link_local]
-            return ([one for one in named if one.is_forwardable] or named)[:1]
+            return _usable_addresses(pattern)[:1]
         case [function] if parts := re.fullmatch(r"Get(Private|Public)(IP|IPs|Interfaces)", function):
             found = [one for one in everything if one.is_forwardable and one.ip.is_global == (parts[1] == "Public")]
             if parts[2] == "IPs":
