@@ -248,9 +248,10 @@ $(CLIENTS)/.axe:
 	@command -v npm >/dev/null || { echo "no npm here: $(AXE) is left out" >&2; exit 0; }; \
 	mkdir -p $(CLIENTS) && npm install --silent --no-audit --no-fund --prefix $(CLIENTS)/npm-axe $(AXE) && touch $@
 
+# Only the source archive has the tests. The build tools that pip needs to read its version come as wheels.
 $(CLIENTS)/.suite: | setup
 	@mkdir -p $(CLIENTS)/py-consul-tests
-	$(PIP) download -qq --no-deps --no-binary :all: \
+	$(PIP) download -qq --no-deps --no-binary py-consul \
 	    -d $(CLIENTS)/py-consul-tests $(firstword $(PY_CLIENTS))
 	tar xzf $(CLIENTS)/py-consul-tests/*.tar.gz -C $(CLIENTS)/py-consul-tests --strip-components=1
 	@touch $@
