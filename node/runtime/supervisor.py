@@ -43,7 +43,10 @@ CORE_MODULES: Final = frozenset(
         "shoal.node.storage.store",
     }
 )
-"""The entry points of the core. An error belongs to the core if its traceback passes through one of them."""
+"""The entry points of the core. An error belongs to the core if its traceback passes through one of them.
+
+This layer may not import them, so they are named. `test_supervisor.py` fails if one of them moves.
+"""
 
 OBSERVED_MAX = 1_000
 

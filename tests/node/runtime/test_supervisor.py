@@ -1,13 +1,21 @@
 """Restarts, the log, and failing a test run. `tests/shoal/test_planted_errors.py` checks the policy on whole nodes."""
 
+import inspect
 from itertools import pairwise
 
 import pytest
 import trio
 
 from shoal import testing
-from shoal.node.runtime.supervisor import RESTART_MAX_S, InternalError, Supervisor
+from shoal.node.runtime.supervisor import CORE_MODULES, RESTART_MAX_S, InternalError, Supervisor
+from shoal.node.services.publisher import ServicePublisher
+from shoal.node.storage.state import State
+from shoal.node.storage.store import Store
+from shoal.node.transport.driver import Driver
+from shoal.protocol.swim.engine import Engine
 from shoal.simulations.operations import simulate
+
+CORE_CALLS = (Engine.handle_timer, Driver.perform, ServicePublisher.drop_service, State.write_soon, Store.put_meta)
 
 
 def divide():
@@ -72,3 +80,18 @@ async def test_contained_error_fails_a_test_cluster(contained_errors):
     with pytest.raises(InternalError):
         async with testing.trio_cluster(1) as nodes:
             nodes[0].supervisor.call(divide)
+
+
+@pytest.mark.parametrize("method", CORE_CALLS, ids=lambda method: method.__qualname__)
+async def test_bug_in_the_core_ends_the_node_wherever_its_module_is(autojump_clock, method):
+    """Without an instance, each method fails in its own frame, so no other module of the core can cover for it."""
+    parameters = inspect.signature(method).parameters.values()
+    arguments = [[None] for one in parameters if one.default is one.empty]
+    supervisor = Supervisor()
+    supervisor.call(method, *arguments)
+    with trio.fail_after(1), pytest.raises(AttributeError):
+        await supervisor.run()
+
+
+def test_every_module_of_the_core_is_checked():
+    assert {method.__module__ for method in CORE_CALLS} == CORE_MODULES
