@@ -1,4 +1,4 @@
-"""Decides which records of the cluster this node publishes as its own facts.
+"""Decides which records of the cluster, such as tokens and external nodes, this node publishes as its own facts.
 
 Every node stores every record, but only facts travel between nodes. A newcomer therefore receives a record only if some
 member publishes it. If all N members did, each node would store N copies. So a few live members publish each record,
@@ -13,8 +13,8 @@ delay. A carrier republishes each new version of its record. Nothing is sent whi
 
 Three rules keep the copies from doing harm:
 
-* **A node with a partial view** does not volunteer while any listed member publishes the record, even a failed one.
-  Otherwise a network outage would make every node publish everything.
+* **A node with a partial view** does not volunteer while any listed member, even a failed one, publishes the newest
+  version. Otherwise a network outage would make every node publish everything.
 * **A second copy**, or *spare*, is published only while the catalog and this node's quota of facts are lightly used.
 * **A node whose quota is full** rotates through the records that nobody carries: it withdraws its oldest record to
   publish the next. One rotation after each join is enough, because a newcomer stores whatever it has received.
@@ -42,7 +42,7 @@ from shoal.protocol.swim.peer_table import AWAITED, LIVE
 from shoal.protocol.ulid import MemberId
 
 FIRST_ROUND_INTERVALS: Final = 0.5
-"""Probe intervals before the first member volunteers, so that facts in transit can arrive. Later rounds take one."""
+"""Probe intervals before the first volunteer joins an existing carrier, so that facts in transit can arrive."""
 SYNC_INTERVALS: Final = 5
 """Probe intervals that a member is given to deliver its facts, or to receive those of this node."""
 SPARE_CATALOG_USAGE: Final = 0.35
@@ -136,6 +136,13 @@ class Carriers:
 
     async def run(self) -> None:
         """Publish and withdraw records until canceled. Without any, the task never wakes up."""
+        try:
+            await self._reconcile_forever()
+        finally:
+            if any(self._stores):
+                self.outbox.save()
+
+    async def _reconcile_forever(self) -> None:
         while True:
             self._woken = trio.Event()
             deadline = inf
@@ -161,7 +168,7 @@ class Carriers:
             if generation != self._membership.generation:
                 generation = self._membership.generation
                 self._update_conditions()
-        self.outbox.save()
+        self.outbox.save_if_due()
 
     def _update_conditions(self) -> None:
         before = self._conditions

@@ -1,4 +1,11 @@
-"""The records that this node publishes, within its quota of facts. Its own services take precedence over them."""
+"""The records that this node publishes as facts.
+
+A member may publish only so many facts, and its own services must always fit. Records therefore give way: when the
+quota is nearly used up, the oldest are *displaced*, which means withdrawn. They stay on every member's disk.
+
+Facts do not survive a restart. If A carried a record and came back without it, a newcomer could miss that record until
+another member volunteered. The outbox therefore stores a list of what it publishes, and the next run starts from that.
+"""
 
 from collections.abc import Container, Iterable
 from hashlib import blake2b
@@ -12,6 +19,8 @@ from shoal.protocol.swim.facts.pacer import Priority
 USAGE_MAX: Final = 0.95
 """The share of its quota beyond which a node withdraws records. The rest holds the largest single value."""
 DIGEST_SIZE: Final = 8
+UNSAVED_SHARE: Final = 1 / 128
+"""The share of the list that has to change before it is saved. A change then costs about 1 KiB of writes on average."""
 
 Item = tuple[RecordStore[Any, Any], Any]
 """A kind, and the key of one of its records."""
@@ -32,7 +41,7 @@ class _Published(NamedTuple):
 
 
 class Outbox:
-    """Publishes and withdraws records. It stores which ones it carries, so that a restart leaves no gap."""
+    """Publishes and withdraws records."""
 
     def __init__(self, driver: Driver, rows: RecordRows, publish: Publish) -> None:
         self.displaced: set[Item] = set()
@@ -44,7 +53,8 @@ class Outbox:
         """Oldest first."""
         self._expendable: dict[Item, None] = {}
         """Those among them that give way first."""
-        self._is_saved = False
+        self._unsaved_count = 1
+        """Changes since the list was saved. The start counts as one, since the stored list is the previous run's."""
 
     def __contains__(self, item: Item) -> bool:
         return item in self._published
@@ -78,7 +88,7 @@ class Outbox:
         fact_key = store.encode_key(key)
         self._publish(fact_key, store.encode(record), metadata, priority)
         if before is None:
-            self._is_saved = False
+            self._unsaved_count += 1
         self._published.pop(item, None)  # it becomes the newest
         self._published[item] = _Published(record, metadata, _digest(fact_key), self._driver.now)
         self._expendable.pop(item, None)
@@ -90,7 +100,7 @@ class Outbox:
         if self._published.pop(item, None) is not None:
             store, key = item
             self._expendable.pop(item, None)
-            self._is_saved = False
+            self._unsaved_count += 1
             self._publish(store.encode_key(key), None, b"", Priority.CHANGE)
             store.on_change(key)
 
@@ -132,10 +142,19 @@ class Outbox:
         digests = {stored[start : start + DIGEST_SIZE] for start in range(0, len(stored), DIGEST_SIZE)}
         return [(store, key) for store, key in items if _digest(store.encode_key(key)) in digests]
 
+    def save_if_due(self) -> None:
+        """Save the list once enough of it has changed.
+
+        It is a single row, as release 0.7.0 expects, so saving it after every change would cost time in proportion to
+        its length. If a crash loses the latest changes, those records are carried again after the first sync.
+        """
+        if self._unsaved_count >= UNSAVED_SHARE * len(self._published):
+            self.save()
+
     def save(self) -> None:
-        """Queue the list for the next write. If a crash loses it, the records only take a moment to be carried."""
-        if not self._is_saved:
-            self._is_saved = True
+        """Queue the list for the next write, if it has changed."""
+        if self._unsaved_count:
+            self._unsaved_count = 0
             self._rows.put_carried(b"".join(one.key_digest for one in self._published.values()))
 
 

@@ -174,7 +174,7 @@ class FactPublisher:
         own = self._context.membership.facts.of(self._context.own_id)
         if len(own) < FACTS_MAX // 2 and self._size < OWN_FACTS_SIZE_MAX // 2:
             return False
-        size = sum(len(held.raw) for held in own.values())
+        size = self._context.membership.facts.size_of(self._context.own_id)
         return len(own) + 1 >= FACTS_MAX or size + len(fact.raw) > FACTS_SIZE_MAX
 
     def remove(self, now: float, unix_ms: int, key: bytes) -> bool:

@@ -171,6 +171,11 @@ class Facts:
         held = None if owned is None else owned.facts.get(key)
         return self.overflow.get(owner, key) if held is None and self.overflow.size else held
 
+    def size_of(self, owner: MemberId) -> int:
+        """Return the bytes of an owner's facts in the main store, including tombstones."""
+        owned = self._owned.get(owner)
+        return 0 if owned is None else owned.size
+
     def digest(self, owner: MemberId) -> FactDigest:
         """Return the digest of an owner's facts."""
         owned = self._owned.get(owner)

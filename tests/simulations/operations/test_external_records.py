@@ -8,6 +8,7 @@ import trio
 
 from shoal.node.services import external_compaction, external_horizons, external_registry, external_rollback
 from shoal.node.storage.database import Database
+from shoal.node.storage.records import RecordRows
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX
 from shoal.protocol.swim.facts import publisher
 from shoal.protocol.swim.members import fact_store
@@ -407,3 +408,23 @@ async def test_stop_leaves_an_older_release_its_share_and_keeps_the_rest(cluster
         await deregister(host, name)
         names.remove(name)
         await host.crash()
+
+
+@pytest.mark.parametrize("ending", ["stop", "crash"])
+@simulated(nodes=1)
+async def test_list_of_carried_records_costs_the_same_per_write_at_any_size(cluster, monkeypatch, ending):
+    monkeypatch.setattr("shoal.node.records.outbox.UNSAVED_SHARE", 1 / 8)
+    sizes = []
+    put_carried = RecordRows.put_carried
+    monkeypatch.setattr(RecordRows, "put_carried", lambda rows, ids: (sizes.append(len(ids)), put_carried(rows, ids)))
+    (n1,) = cluster.machines
+    for number in range(100):
+        await register(n1, f"db{number}")
+    assert sum(sizes) < 10 * sizes[-1]
+
+    await getattr(n1, ending)()
+    if ending == "stop":  # 0.7.0 reads this row after a rollback
+        with closing(sqlite3.connect(n1.data_dir / "state.db")) as database:
+            assert database.execute("SELECT length(value) FROM meta WHERE key = 'carried'").fetchall() == [(200 * 8,)]
+    await n1.start()
+    await cluster.until(lambda: len(carriers(n1)) == 200, 1)
