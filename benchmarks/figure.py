@@ -8,7 +8,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One line of a report. `low` and `high` are the quartiles, or the range for fewer than four samples."""
+    """One line of a report. `low` and `high` are its quartiles or its range."""
 
     name: str
     unit: str
@@ -51,7 +51,7 @@ def figure(
     at_least: float | None = None,
     note: str = "",
 ) -> Figure:
-    """Summarize one or more samples."""
+    """Summarize one or more samples, with their quartiles if there are at least four, and otherwise their range."""
     if len(samples) < 4:
         low, high = min(samples), max(samples)
     else:

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from shoal.benchmarks.compare.row import NO_GRACE, ROWS, Row
@@ -98,7 +98,8 @@ def _figure(row: Row, samples: Sequence[float]) -> Figure:
     if row.is_worst:
         return figure(row.title, row.unit, [max(samples)])
     if not row.is_count:
-        return figure(row.title, row.unit, samples)
+        # Quartiles would hide the one slow round in twenty, which is the one that an operator remembers.
+        return replace(figure(row.title, row.unit, samples), low=min(samples), high=max(samples))
     total = sum(samples)
     return Figure(row.title, row.unit, total, total, total, len(samples))
 

@@ -46,7 +46,7 @@ def _cells(line: Line, products: Sequence[str]) -> list[str]:
 
 
 def format_figure(one: Figure | None, *, is_count: bool) -> str:
-    """Format a median and its spread, or a count's sum and number of samples."""
+    """Format a median with the lowest and the highest round, or a count's sum and number of samples."""
     if one is None:
         return "-"
     if is_count:
