@@ -7,7 +7,7 @@ have the same keys. The newest entry under a key wins, so one `db` would overwri
 *Scoped* keys avoid this, because they include a *scope* that is derived from the datacenter. Each plain entry has an
 *origin*: the scope of the datacenter in which its node was first registered. Before A merges an entry whose origin is
 `west`, it moves its stored entries of `db` to the scoped keys of `east`. Every member does that for itself, with the
-same result, so both nodes survive.
+same result, so both nodes survive. Only an entry whose key has no room for a scope cannot move.
 
 Releases up to 0.6.0 write no origin. It is inferred from the datacenter in the entry for the external node itself, as
 published by the same member. If that entry may still be on its way, the member's other entries are *deferred*. If there
@@ -143,7 +143,7 @@ class ExternalCollisions:
 
 
 def _datacenter_in(entry: ExternalEntry) -> str | None:
-    """Return the lowercase datacenter in a node's own entry; None for a tombstone."""
+    """Return the lowercase datacenter in a node's own entry; None for a tombstone or a malformed entry."""
     try:
         return ExternalNode.decode(entry.body).datacenter.lower()
     except MalformedMessage:

@@ -195,7 +195,7 @@ class PeerFeed:
         return all(member.record.is_in_maintenance for member in self._listed(*PRESENT, SILENT))
 
     def _hears_nobody(self, failed: Member) -> bool:
-        """Return whether every probe has gone unanswered since a member was accused."""
+        """Return whether every probe has gone unanswered since a member was accused, with no stop to explain it."""
         context = self._context
         silence_s = self._driver.now - context.answered_at
         is_long = silence_s >= ANSWERED_INTERVALS * context.settings.probe_interval_s
@@ -410,6 +410,6 @@ class PeerFeed:
 
 
 def _had_left(member: Member) -> bool:
-    """Return whether a member had left, or was forced to, before its current record."""
+    """Return whether a member had left, or was forced to, before its current record. True if that is not known."""
     earlier = [one.status for one in member.evidence if one.incarnation < member.incarnation]
     return not earlier or earlier[-1] is Status.LEFT

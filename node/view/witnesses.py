@@ -43,8 +43,8 @@ from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import NAMES_MISSING
 
 SHRINK_INTERVALS: Final = 10
-"""Probe intervals before names are removed from the fact. Without the delay, each host that boots after a power cut
-would make every node publish again."""
+"""Probe intervals from one publication to the next, if that only removes some of the names. Otherwise each host that
+boots after a power cut would make every node publish again."""
 RESPONSE_INTERVALS: Final = 3
 """Probe intervals for a change of the fact to reach the peers, and for their next review to come back."""
 
@@ -177,7 +177,7 @@ class Witnesses:
     # --- this node as a witness -----------------------------------------------------------------
 
     def _close_gaps(self, peers: Iterable[Member]) -> None:
-        """Close the gaps that ended after a peer was created, if that peer misses nobody.
+        """Close the gaps that ended after a peer was created, if that peer misses nobody and no peer is undecided.
 
         Such a peer would name any member from that time that it does not list, so this node has now heard of them all.
         """
