@@ -1,10 +1,11 @@
 """Picks a scenario's environment from the seed: profile, latency, clock drift and initial state."""
 
+from collections.abc import Sequence
 from math import isfinite
 from typing import Literal
 
 from shoal.protocol.error import InvalidRequest
-from shoal.simulations.faults import LimitDatagrams
+from shoal.simulations.faults import LimitDatagrams, Pause, Stutter
 from shoal.simulations.scenario import Draft
 
 ProfileName = Literal["lan", "wan", "local"]
@@ -17,6 +18,8 @@ GRACE_OPTION = {"grace": "the restart grace period: default or 0 (chosen at rand
 PATH_OPTION = {"path": "ok (the default), small_mtu for one member's links, or tcp_only between two members"}
 SMALL_MTU_PAYLOAD = 1_232
 """The largest UDP payload on an IPv6 link with the minimum MTU of 1,280 bytes."""
+BAD_DAY_NODES_MIN = 5
+"""A smaller cluster has too few undisturbed members left to confirm an accusation."""
 
 
 def settle(draft: Draft, least: int = 2) -> float:
@@ -50,6 +53,19 @@ def choose_grace(draft: Draft) -> None:
     choices = ("default", "0")
     if draft.choice("grace", draft.rng.choice(choices), choices) == "0":
         draft.settings["restart_grace_s"] = 0.0
+
+
+def choose_bad_day(draft: Draft, at: float, victims: Sequence[int]) -> float:
+    """Disturb half of the runs before their hosts die, and return how much later than `at` they then have to die.
+
+    One victim pauses for long enough to be suspected, and has time to refute. One survivor has five short stalls.
+    """
+    if draft.nodes < BAD_DAY_NODES_MIN or draft.rng.random() < 0.5:
+        return 0.0
+    interval_s = INTERVALS[draft.profile]
+    draft.at(at, Pause(victims[0], 2.2 * interval_s))
+    draft.at(at, Stutter(draft.one(*victims), 0.4 * interval_s, 0.5 * interval_s, 4.0 * interval_s))
+    return 5.0 * interval_s
 
 
 def choose_path(draft: Draft, one: int, other: int) -> None:

@@ -87,4 +87,4 @@ class FinalProbes:
 
 def _count_pings(suspicion: Suspicion) -> int:
     has_dialed_in_vain = suspicion.finding is Finding.SILENT and is_host_silent(suspicion.paths)
-    return SILENT_FINAL_PINGS if has_dialed_in_vain else FINAL_PINGS
+    return SILENT_FINAL_PINGS if has_dialed_in_vain or suspicion.is_self_confirmed else FINAL_PINGS

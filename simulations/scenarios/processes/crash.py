@@ -12,15 +12,18 @@ from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Crash
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Draft, Scenario
-from shoal.simulations.scenarios.environment import settle
+from shoal.simulations.scenarios.environment import choose_bad_day, settle
 from shoal.simulations.scenarios.observations import changes_of, first_detection_longest_s, status_at
 
 
 def draw(draft: Draft) -> None:
-    """Plan the crash of one process or its host within ten seconds."""
+    """Plan the crash of one process or its host. A host's may follow a pause and stalls."""
     settle(draft, 2)
-    draft.at(draft.between(0.0, 10.0), Crash(draft.one(), host=draft.rng.random() < 0.5))
-    draft.lasts_s = 10.0
+    at = draft.between(0.0, 10.0)
+    crash = Crash(draft.one(), host=draft.rng.random() < 0.5)
+    delay_s = choose_bad_day(draft, at, [crash.node]) if crash.host else 0.0
+    draft.at(at + delay_s, crash)
+    draft.lasts_s = 10.0 + delay_s
 
 
 def judge(run: Run) -> Iterator[str]:

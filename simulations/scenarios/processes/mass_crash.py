@@ -11,7 +11,7 @@ from shoal.simulations.checkers.false_positives import FalsePositivePolicy
 from shoal.simulations.faults import Crash
 from shoal.simulations.run import Run
 from shoal.simulations.scenario import Draft, Scenario
-from shoal.simulations.scenarios.environment import settle
+from shoal.simulations.scenarios.environment import choose_bad_day, settle
 from shoal.simulations.scenarios.observations import status_at
 
 RETRIED_S = 30.0
@@ -19,14 +19,16 @@ RETRIED_S = 30.0
 
 
 def draw(draft: Draft) -> None:
-    """Plan crashes of processes or their hosts, at the same instant or within a second."""
+    """Plan crashes of processes or their hosts within a second. Those of hosts may follow a pause and stalls."""
     interval_s = settle(draft, 4)
     share = draft.between(0.1, 0.4)
     at, spread = draft.between(0.0, 5.0), draft.rng.choice((0.0, 1.0))
     hosts = draft.rng.random() < 0.5
-    for node in draft.choose(max(2, round(draft.nodes * share))):
-        draft.at(at + draft.between(0.0, spread), Crash(node, host=hosts))
-    draft.lasts_s = RETRIED_S * interval_s
+    victims = draft.choose(max(2, round(draft.nodes * share)))
+    delay_s = choose_bad_day(draft, at, victims) if hosts else 0.0
+    for node in victims:
+        draft.at(at + delay_s + draft.between(0.0, spread), Crash(node, host=hosts))
+    draft.lasts_s = delay_s + RETRIED_S * interval_s
 
 
 def judge(run: Run) -> Iterator[str]:
