@@ -10,7 +10,8 @@ Reading order:
 * `campaign`: many runs across cores or machines. `shrink`: minimizes a failing plan.
 * `report`: an HTML page with plots. `experiments`: reproductions of papers. `processes`: scenarios with real agents.
 * `operations`: whole nodes instead of engines, checked through their front ends.
-* `scripting`: `shoal.testing.simulate`, which runs users' scripts on those.
+* `histories`: a fuzzer that runs random faults and operator actions on those, under an oracle.
+* `scripting`: `shoal.testing.simulate`, which runs users' scripts on whole nodes.
 * `cli`: the command line, `python -m simulations`.
 
 A world has nodes, a plan has faults, and a run has a result with a digest, counts and violations.

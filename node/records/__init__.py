@@ -13,7 +13,7 @@ the store rather than the facts, so a record does not vanish in the meantime.
     outbox      publishes them within its quota of facts
     ranking     the order in which members volunteer
 
-The kinds are cluster tokens (`node.cluster.token_replicas`), external entries (`node.services.external_entries`) with
+The kinds are cluster tokens (`node.cluster.token_replicas`), external entries (`node.services.external.entries`) with
 their horizons, losses with their dismissals (`node.services.loss_records`), `node.services.endings` and
 `node.services.expectations`.
 """

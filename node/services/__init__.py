@@ -26,14 +26,5 @@ Supporting modules:
     restore             loads the registry at startup
     timers              many named timers served by one task
     checks/             runs health checks
-
-External nodes are records of the cluster (`node.records`):
-
-    external_entries    the newest entry under each key
-    external_registry   writes through this node, and their limits
-    external_horizons   what remains of old deregistrations; `external_compaction` makes and applies it
-    external_rollback   which entries an older release finds on disk
-    external_placement  the keys of each datacenter's external nodes; `multi_site` and `external_moves` support it
-    external_collisions two datacenters under the same keys
-    external_rename     external nodes follow a renamed datacenter
+    external/           machines without an agent, and their services
 """

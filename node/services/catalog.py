@@ -17,12 +17,12 @@ from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.changes import ChangeReporter, OnChange
 from shoal.node.services.decoding import try_decode
 from shoal.node.services.expectations import Expectations
-from shoal.node.services.external_collisions import ExternalCollisions
-from shoal.node.services.external_entries import ExternalEntries
-from shoal.node.services.external_horizons import Horizons
+from shoal.node.services.external.collisions import ExternalCollisions
+from shoal.node.services.external.entries import ExternalEntries
+from shoal.node.services.external.horizons import Horizons
+from shoal.node.services.external.multi_site import MultiSite
 from shoal.node.services.listings import Listings, NodeFacts
 from shoal.node.services.losses import Losses
-from shoal.node.services.multi_site import MultiSite
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.node.services.topic_index import SERVICES

@@ -10,7 +10,7 @@ instances that it had before its absence would pass for a moment.
 from dataclasses import dataclass, replace
 
 from shoal.node.runtime.supervisor import Supervisor
-from shoal.node.services.external_entries import ExternalEntries
+from shoal.node.services.external.entries import ExternalEntries
 from shoal.node.services.listings import Listings
 from shoal.node.services.topic_index import ALL_CHECKS, AVAILABILITY, COORDINATES, NODES, SERVICES, Topic
 from shoal.node.transport.driver import MembersChanged

@@ -1,7 +1,7 @@
 """Storage for the cluster's external nodes, services and checks.
 
 Entries are written to the table that every release reads. A stop may set some *aside*, as rows of `meta` under
-`external:<key>`, because older releases publish the whole table (`node.services.external_rollback`).
+`external:<key>`, because older releases publish the whole table (`node.services.external.rollback`).
 """
 
 from collections.abc import Container, Mapping

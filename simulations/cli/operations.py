@@ -15,13 +15,13 @@ from shoal.simulations.cli.arguments import parse_seeds
 from shoal.simulations.cli.campaign import HOUR_S, JOBS_MAX
 from shoal.simulations.cli.printing import violation_line
 from shoal.simulations.cli.root import EXIT_VIOLATED
+from shoal.simulations.histories.bystander_episodes import bystander_history
+from shoal.simulations.histories.generate import generate
+from shoal.simulations.histories.history import History, Operation
+from shoal.simulations.histories.named import NAMED
+from shoal.simulations.histories.trial import HistoryTrial
+from shoal.simulations.histories.turnover_episodes import turnover_history
 from shoal.simulations.machine import core_count
-from shoal.simulations.operations.bystander_episodes import bystander_history
-from shoal.simulations.operations.generate import generate
-from shoal.simulations.operations.history import History, Operation
-from shoal.simulations.operations.named import NAMED
-from shoal.simulations.operations.trial import HistoryTrial
-from shoal.simulations.operations.turnover_episodes import turnover_history
 from shoal.simulations.pool import progress
 from shoal.simulations.replay import local_command
 from shoal.simulations.result import Violation

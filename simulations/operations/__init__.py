@@ -26,20 +26,7 @@ Event handlers, host names and mDNS are not simulated. Health checks that dial o
 Reading order: `links` (network faults), `network` and `sockets` (packets), `host` (one process's view of its machine),
 `loop` (task order and pauses), `front_ends` (HTTP and DNS in memory), `machine`, `cluster` and `formation`.
 
-Random histories build on that: `history`, `generate`, `episodes` and `named` (what happens), `view` (what users see),
-`oracle`, `answers` and `bounds` (the promises), `truth`, `observer`, `losses` and `ledger` (what the oracle knows),
-`runner`, `link_steps`, `deploys`, `virtual_site` and `real_site` (where it runs), and `trial` (campaigns).
-`relay_episodes`, `ranks` and `chatter` delay catalog changes, and `conditions`, `allowance` and `lateness` time them.
-`datacenter_reads` and `datacenters` add the lookups and the promises of a cluster with several datacenters,
-and `site_episodes` has the histories for three of them.
-`turnover_episodes` and `turnover_steps` replace hosts and write `entries`, which `entry_reads` looks up. `copies` knows
-who has each write, and `durability` has the promises.
-`bystander_episodes` gives trouble to a host that offers nothing. `outages` knows which services are really down,
-`alarms` reads what would page, and `bystanders` has the promises. `drill` ends a history by cutting the power of every
-service's hosts. `lone_restart` has the one case in which the interfaces may disagree.
-`paging_episodes` and `paging_steps` add expectations and maintenance to any history. `expectations` knows who has each
-expectation, and `maintenance` has the promise about planned downtime. `staleness` compares a view with what a member
-offers.
+`simulations.histories` builds on this package to run random histories under an oracle.
 """
 
 from shoal.simulations.operations.cluster import Cluster, simulate, simulated

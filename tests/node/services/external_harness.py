@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import trio
 
 from shoal.node.records.outbox import Outbox
-from shoal.node.services.external_registry import ExternalRegistry
+from shoal.node.services.external.registry import ExternalRegistry
 from shoal.node.storage.external import ExternalStore
 
 

@@ -5,8 +5,8 @@ from itertools import permutations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.node.services.external_entries import ExternalEntries
-from shoal.node.services.external_horizons import Horizons
+from shoal.node.services.external.entries import ExternalEntries
+from shoal.node.services.external.horizons import Horizons
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, Part, make_scope
 from shoal.protocol.catalog.horizon import locate, make_shards

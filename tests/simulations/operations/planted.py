@@ -3,9 +3,9 @@
 import json
 from dataclasses import replace
 
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 from shoal.simulations.operations import Machine
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
 
 
 def run(history, until_rule=""):

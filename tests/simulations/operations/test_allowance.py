@@ -4,13 +4,13 @@ from math import inf
 
 import pytest
 
-from shoal.simulations.operations.allowance import Allowances
-from shoal.simulations.operations.bounds import PROFILES
-from shoal.simulations.operations.conditions import ConditionsLog
+from shoal.simulations.histories.allowance import Allowances
+from shoal.simulations.histories.bounds import PROFILES
+from shoal.simulations.histories.conditions import ConditionsLog
+from shoal.simulations.histories.observer import Observer
+from shoal.simulations.histories.truth import Member, State, Truth
+from shoal.simulations.histories.view import Instance
 from shoal.simulations.operations.links import Links
-from shoal.simulations.operations.observer import Observer
-from shoal.simulations.operations.truth import Member, State, Truth
-from shoal.simulations.operations.view import Instance
 
 
 class World:

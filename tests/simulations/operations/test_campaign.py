@@ -3,10 +3,10 @@
 import pytest
 
 from shoal.protocol.swim.relay.ring import FANOUT
-from shoal.simulations.operations.generate import generate_small
-from shoal.simulations.operations.history import EPISODE_OPERATIONS, History, Operation
-from shoal.simulations.operations.named import NAMED
-from shoal.simulations.operations.trial import HistoryTrial
+from shoal.simulations.histories.generate import generate_small
+from shoal.simulations.histories.history import EPISODE_OPERATIONS, History, Operation
+from shoal.simulations.histories.named import NAMED
+from shoal.simulations.histories.trial import HistoryTrial
 
 CI_SEEDS = (1, 2, 3, 4, 5, 7, 13, 19)
 SMOKE = ("half-failed-then-restart", "join-after-death", "first-of-shared-seeds", "workers-vanish")

@@ -6,8 +6,8 @@ from shoal.api.facade.failover import Failover
 from shoal.api.facade.lookup import Lookup
 from shoal.api.facade.status import services
 from shoal.node.view.datacenters import PeerDatacenters
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 
 OUTAGE = "lan 2 dc2=n2; register n1 n2; wait 2; fail-check n1; wait 22; pass-check n1; wait 2"
 

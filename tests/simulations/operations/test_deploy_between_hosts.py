@@ -6,8 +6,9 @@ import pytest
 import trio
 
 from shoal.node.runtime.host import running_on
-from shoal.simulations.operations import bounds, simulate
-from shoal.simulations.operations.deploys import REGISTRATIONS
+from shoal.simulations.histories import bounds
+from shoal.simulations.histories.deploys import REGISTRATIONS
+from shoal.simulations.operations import simulate
 
 SERVICES = [f"moved-{number}" for number in range(14)]
 

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 import trio
 
-from shoal.node.services import external_compaction, external_horizons, external_registry, external_rollback
+from shoal.node.services.external import compaction, horizons, registry, rollback
 from shoal.node.storage.database import Database
 from shoal.node.storage.records import RecordRows
 from shoal.protocol.catalog.external import EXTERNAL_PREFIX
@@ -63,8 +63,8 @@ async def churn(host, count):
 
 @pytest.fixture
 def few_tombstones(monkeypatch):
-    monkeypatch.setattr(external_horizons, "TOMBSTONES_MAX", 30)
-    monkeypatch.setattr(external_compaction, "TOMBSTONES_KEPT", 20)
+    monkeypatch.setattr(horizons, "TOMBSTONES_MAX", 30)
+    monkeypatch.setattr(compaction, "TOMBSTONES_KEPT", 20)
 
 
 # --- carriers -----------------------------------------------------------------------------------
@@ -170,7 +170,7 @@ async def test_last_host_passes_on_more_than_it_can_publish(cluster, monkeypatch
 
 @simulated(nodes=2)
 async def test_limit_grows_with_the_members_and_rejects_a_whole_write(cluster, monkeypatch):
-    monkeypatch.setattr(external_registry, "ENTRIES_PER_MEMBER", 5)
+    monkeypatch.setattr(registry, "ENTRIES_PER_MEMBER", 5)
     names = await register_many(cluster["n1"], 5)
     body = {"Node": "db5", "Address": "a", "Service": {"Service": "db"}}
     response = await cluster["n1"].consul("/v1/catalog/register", "PUT", body)
@@ -388,7 +388,7 @@ async def test_write_follows_a_node_that_the_other_side_of_a_split_has_moved(clu
 
 @simulated(nodes=3)
 async def test_stop_leaves_an_older_release_its_share_and_keeps_the_rest(cluster, monkeypatch):
-    monkeypatch.setattr(external_rollback, "ENTRIES_MAX", 10)
+    monkeypatch.setattr(rollback, "ENTRIES_MAX", 10)
     names = await register_many(cluster["n1"], 30)
     await trio.sleep(10)
     for host in cluster.machines:

@@ -3,8 +3,8 @@
 import pytest
 
 from shoal.protocol.error import InvalidRequest
-from shoal.simulations.operations.bounds import PROFILES
-from shoal.simulations.operations.generate import (
+from shoal.simulations.histories.bounds import PROFILES
+from shoal.simulations.histories.generate import (
     LONG_UPTIME_S,
     NIGHT_S,
     SHRINK_PASSES,
@@ -12,8 +12,8 @@ from shoal.simulations.operations.generate import (
     generate_small,
     plainer_cluster,
 )
-from shoal.simulations.operations.history import History, Operation
-from shoal.simulations.operations.paging_episodes import add_paging_steps
+from shoal.simulations.histories.history import History, Operation
+from shoal.simulations.histories.paging_episodes import add_paging_steps
 
 HISTORIES = [generate(seed) for seed in range(1, 101)]
 

@@ -3,10 +3,10 @@
 import pytest
 
 from shoal.node.services.listings import Listings
-from shoal.simulations.operations.history import History
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 from shoal.simulations.operations.machine import Machine
 from shoal.simulations.operations.network import Network
-from shoal.simulations.operations.trial import HistoryTrial
 
 pytestmark = pytest.mark.slow
 

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 import trio
 
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.link_steps import change_links
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.link_steps import change_links
 from shoal.simulations.operations.links import Links
 from shoal.simulations.operations.loop import run_virtually
 from shoal.simulations.operations.network import Interface, Network

@@ -22,13 +22,13 @@ from shoal.protocol.swim.detector.suspicion_table import SuspicionTable
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.relay.tree import FactTree
 from shoal.simulations.cli.root import simulations
-from shoal.simulations.operations import oracle
+from shoal.simulations.histories import oracle
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.named import NAMED
+from shoal.simulations.histories.trial import HistoryTrial
+from shoal.simulations.histories.virtual_site import VirtualSite
 from shoal.simulations.operations.front_ends import HttpReply
-from shoal.simulations.operations.history import History
 from shoal.simulations.operations.machine import Machine
-from shoal.simulations.operations.named import NAMED
-from shoal.simulations.operations.trial import HistoryTrial
-from shoal.simulations.operations.virtual_site import VirtualSite
 
 
 def broken_rules(text, until_rule=""):

@@ -2,8 +2,8 @@
 
 import pytest
 
+from shoal.simulations.histories.expectations import ANYWHERE, NEVER, resolve
 from shoal.simulations.operations import Machine
-from shoal.simulations.operations.expectations import ANYWHERE, NEVER, resolve
 from tests.simulations.operations.planted import broken_rules, findings_are, rewrite, run
 
 PLANNED_HOST_HAS_FAILED = {

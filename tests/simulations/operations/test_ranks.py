@@ -4,9 +4,9 @@ import pytest
 
 from shoal.protocol.swim.relay.ring import position_of
 from shoal.protocol.ulid import format_ulid
+from shoal.simulations.histories.ranks import rank
+from shoal.simulations.histories.truth import Member
 from shoal.simulations.operations import simulated
-from shoal.simulations.operations.ranks import rank
-from shoal.simulations.operations.truth import Member
 
 
 @pytest.mark.slow

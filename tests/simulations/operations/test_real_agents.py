@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.named import NAMED
-from shoal.simulations.operations.real_site import run_on_agents
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.named import NAMED
+from shoal.simulations.histories.real_site import run_on_agents
 from shoal.simulations.processes.network import why_not
 
 HISTORY = (

@@ -12,9 +12,9 @@ from shoal.node.runtime.host import current_host, running_on
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.swim.facts.publisher import FactPublisher
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 from shoal.simulations.operations import simulate, simulated
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
 from tests.simulations.operations.changes import (
     POLL_S,
     deregister,

@@ -14,9 +14,9 @@ from shoal.protocol.swim.members import fact_store
 from shoal.protocol.swim.members.coverage import Coverage
 from shoal.protocol.swim.members.fact_store import Facts
 from shoal.protocol.wire.message import Topic
-from shoal.simulations.operations.generate import generate_small
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
+from shoal.simulations.histories.generate import generate_small
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 
 SEEDS = range(1, 51)
 CAUGHT_MIN = 8

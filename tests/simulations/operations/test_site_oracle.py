@@ -6,8 +6,8 @@ from shoal.api.facade.failover import Failover
 from shoal.node.view.datacenter_links import DatacenterLinks
 from shoal.protocol.swim.detector.neighbor_check import NeighborCheck
 from shoal.protocol.swim.detector.suspicion import Suspicion
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow

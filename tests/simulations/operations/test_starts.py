@@ -8,9 +8,9 @@ from shoal.node.transport.resolver import Resolver
 from shoal.protocol.address import Address
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.swim.effects import Contact, PersistContact
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 from shoal.simulations.operations import simulated
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
 from tests.simulations.operations.lookups import holds_for, rcode, stays
 
 pytestmark = pytest.mark.slow

@@ -5,10 +5,10 @@ The defects are planted in what a machine does or says, so they do not depend on
 
 import pytest
 
+from shoal.simulations.histories.history import History
+from shoal.simulations.histories.trial import HistoryTrial
 from shoal.simulations.operations import Machine
 from shoal.simulations.operations.front_ends import HttpReply, decode_reply
-from shoal.simulations.operations.history import History
-from shoal.simulations.operations.trial import HistoryTrial
 
 pytestmark = pytest.mark.slow
 

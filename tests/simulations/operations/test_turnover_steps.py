@@ -5,12 +5,12 @@ import trio
 from click.testing import CliRunner
 
 from shoal.simulations.cli.root import simulations
+from shoal.simulations.histories.generate import generate, smaller_steps
+from shoal.simulations.histories.history import WRITES, History, Operation
+from shoal.simulations.histories.runner import DAY_S, Runner
+from shoal.simulations.histories.turnover_episodes import turnover_history
+from shoal.simulations.histories.virtual_site import VirtualSite
 from shoal.simulations.operations import simulate, simulated
-from shoal.simulations.operations.generate import generate, smaller_steps
-from shoal.simulations.operations.history import WRITES, History, Operation
-from shoal.simulations.operations.runner import DAY_S, Runner
-from shoal.simulations.operations.turnover_episodes import turnover_history
-from shoal.simulations.operations.virtual_site import VirtualSite
 
 ENDINGS = (Operation.LEAVE, Operation.SCALE_DOWN, Operation.CRASH, Operation.LOSE, Operation.RECREATE)
 

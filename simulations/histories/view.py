@@ -1,0 +1,206 @@
+"""What one node tells its users at one moment. Simulated nodes and real agents are read by the same code."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any, NamedTuple, Protocol
+
+from shoal.simulations.histories.entries import Entry
+from shoal.simulations.operations.front_ends import DnsReply, HttpReply
+from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE
+
+LIVE = ("alive", "suspect")
+CONSUL_ALIVE = 1
+TAG = "release"
+"""The member tag that histories change."""
+
+Lookup = frozenset[str] | None
+"""The addresses of a service's passing instances. An empty set means "none", and None is an error or a wait."""
+
+
+class Listed(NamedTuple):
+    """An entry of the member list."""
+
+    name: str
+    status: str
+    host: str
+    tag: str
+    incarnation: int
+
+
+class Instance(NamedTuple):
+    """One version of an instance."""
+
+    id: str
+    port: int
+
+
+class Answer(NamedTuple):
+    """A service's passing instances, and what the node said about its members at that moment. Keys are member IDs."""
+
+    service: str
+    instances: Mapping[str, frozenset[Instance]]
+    statuses: Mapping[str, str]
+    is_partial: bool
+
+    def of(self, id: str) -> frozenset[Instance]:
+        """Return the instances on one member."""
+        return self.instances.get(id, frozenset())
+
+
+class DatacenterLookups(NamedTuple):
+    """One service in a cluster with several datacenters. Lookups are keyed by front end."""
+
+    local: dict[str, Lookup]
+    """For a request that names no datacenter."""
+    named: dict[str, dict[str, Lookup]]
+    """By the datacenter that the request names."""
+    failover: dict[str, Lookup]
+    """For `NAME.query.consul` and /v1/query/NAME/execute."""
+    source: tuple[str, int]
+    """`Datacenter` and `Failovers` in the response of that route."""
+
+
+@dataclass(frozen=True, slots=True)
+class View:
+    """The responses of all front ends. Members are keyed by ID."""
+
+    id: str
+    members: Mapping[str, Listed]
+    is_partial: bool
+    is_isolated: bool
+    missing: Mapping[str, str]
+    is_ready: bool
+    lookups: dict[str, dict[str, Lookup]]
+    """By service, and then by front end. They cover all datacenters."""
+    live_hosts: dict[str, list[str]]
+    """The sorted addresses of the live members, by front end."""
+    doubts: dict[str, bool]
+    """Whether each front end marks the view as incomplete."""
+    ring_size: int
+    statuses: dict[str, list[str]] = field(default_factory=dict)
+    """The sorted members as `address=status`, by each front end that should list exactly what the native API does."""
+    answers: Mapping[str, Answer] = field(default_factory=dict)
+    """By watched service. An error counts as a partial answer without instances."""
+    deployed: Mapping[str, frozenset[Instance] | None] = field(default_factory=dict)
+    """The passing instances of `DEPLOYED_SERVICE`, by front end."""
+    by_datacenter: Mapping[str, DatacenterLookups] = field(default_factory=dict)
+    """By service, if the cluster has several datacenters."""
+    external: DatacenterLookups | None = None
+    """For `EXTERNAL_SERVICE`, if the history has external nodes."""
+    entries: Mapping[Entry, dict[str, Lookup]] = field(default_factory=dict)
+    """The external entries that the history writes, by front end."""
+
+    @property
+    def live(self) -> set[str]:
+        """The IDs of the members that are alive or suspect."""
+        return {id for id, member in self.members.items() if member.status in LIVE}
+
+    def serves(self, service: str) -> bool:
+        """Return whether every front end has an instance of a service."""
+        return all(self.lookups[service].values())
+
+    def denying(self, service: str) -> list[str]:
+        """Return the front ends that say that a service has no instance."""
+        return [front_end for front_end, found in self.lookups[service].items() if found == frozenset()]
+
+
+class Reader(Protocol):
+    """A client of one node. It may return `WOULD_WAIT` instead of waiting for a sync."""
+
+    async def http(self, target: str) -> HttpReply: ...
+    async def consul(self, target: str) -> HttpReply: ...
+    async def dig(self, name: str) -> DnsReply: ...
+
+
+WOULD_WAIT = HttpReply(HTTPStatus.GATEWAY_TIMEOUT, {}, b"")
+
+
+def host_of(address: str) -> str:
+    """Remove the port from an IPv4 address."""
+    return address.partition(":")[0]
+
+
+def listed_members(native: Any) -> dict[str, Listed]:
+    """Return the members in a response of the native API, by ID."""
+    return {
+        one["id"]: Listed(
+            one["name"], one["status"], host_of(one["address"]), one["tags"].get(TAG, ""), one["incarnation"]
+        )
+        for one in native["members"]
+    }
+
+
+async def read_view(reader: Reader, lookups: dict[str, dict[str, Lookup]]) -> View:
+    """Ask every HTTP dialect for the members, and add the results of `look_up`."""
+    native = (await reader.http("/v1/cluster/members")).json()
+    members = listed_members(native)
+    consul, nomad = await reader.consul("/v1/agent/members"), await reader.http("/v1/agent/members")
+    return View(
+        id=native["local_id"],
+        members=members,
+        is_partial=native.get("partial", False),
+        is_isolated=native.get("isolated", False),
+        missing=native.get("missing", {}),
+        is_ready=(await reader.http("/readyz")).status == HTTPStatus.OK,
+        lookups=lookups,
+        live_hosts={
+            "native": sorted(member.host for member in members.values() if member.status in LIVE),
+            "Consul": sorted(one["Addr"] for one in consul.json() if one["Status"] == CONSUL_ALIVE),
+            "Nomad": sorted(one["Addr"] for one in nomad.json()["Members"] if one["Status"] == "alive"),
+        },
+        doubts={
+            "native": native.get("partial", False),
+            "Consul": consul.headers.get("x-consul-knownleader") == "false",
+            "Nomad": nomad.headers.get("x-nomad-knownleader") == "false",
+        },
+        ring_size=(await reader.http("/v1/cluster/owner?key=k")).json().get("member_count", 0),
+    )
+
+
+async def look_up(reader: Reader, service: str) -> dict[str, Lookup]:
+    """Ask DNS and every HTTP dialect for a service."""
+    resolved = await ask_dns(reader, f"{service}.service.consul")
+    native = body_of(await reader.http(f"/v1/cluster/services/{service}?passing"))
+    consul = body_of(await reader.consul(f"/v1/health/service/{service}?passing"))
+    nomad = body_of(await reader.http(f"/v1/service/{service}"))
+    found = {
+        "DNS": resolved,
+        "native": None if native is None else frozenset(one["address"] for one in native["instances"]),
+        "Consul": addresses_of(consul),
+        "Nomad": None if nomad is None else frozenset(one["Address"] for one in nomad),
+    }
+    if service == CHANGING_SERVICE:  # Nomad's dialect also lists the instances whose checks fail
+        del found["Nomad"]
+    return found
+
+
+async def list_deployed(reader: Reader) -> frozenset[Instance] | None:
+    """Ask Consul's dialect for the passing instances of `DEPLOYED_SERVICE`."""
+    return instances_of(body_of(await reader.consul(f"/v1/health/service/{DEPLOYED_SERVICE}?passing")))
+
+
+async def ask_dns(reader: Reader, name: str) -> Lookup:
+    """Resolve a name."""
+    rcode, records = await reader.dig(name)
+    return None if rcode == "SERVFAIL" else frozenset(records)
+
+
+def show_lookup(found: Iterable[str] | None) -> str:
+    """Describe the result of a lookup."""
+    return "an error" if found is None else ", ".join(sorted(found)) or "no instance"
+
+
+def addresses_of(found: Any) -> Lookup:
+    """Return the addresses in Consul's health entries, or None for an error."""
+    return None if found is None else frozenset(one["Node"]["Address"] for one in found)
+
+
+def instances_of(found: Any) -> frozenset[Instance] | None:
+    """Return the instances in Consul's health entries, or None for an error."""
+    return None if found is None else frozenset(Instance(one["Service"]["ID"], one["Service"]["Port"]) for one in found)
+
+
+def body_of(reply: HttpReply) -> Any:
+    """Decode a response, or return None for a server error."""
+    return None if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR else reply.json()
