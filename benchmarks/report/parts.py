@@ -205,7 +205,10 @@ PARTS = {
     "journal": Part("journal", "", _read_figures),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-UNPUBLISHED = ("rack160", "propagation5", "hogs", "watch", "routes", "load", "status", "journal", "micro")
+UNPUBLISHED = (
+    "rack160", "propagation5", "hogs", "watch", "routes", "load", "status", "journal", "micro", "scale", "startup",
+    "scrape", "failover",
+)  # fmt: skip
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""
 PUBLISHED = tuple(name for name in PARTS if name not in UNPUBLISHED)
 """The parts that the pages show, which run by default."""
