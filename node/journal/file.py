@@ -20,7 +20,7 @@ import trio
 from shoal.node.journal.damage import is_damaged, is_disk_error
 from shoal.node.journal.entry import AGENT, Entry, Observation
 from shoal.node.journal.spool import Spool
-from shoal.node.journal.tables import PAGE_SIZE, VERSION, Tables
+from shoal.node.journal.tables import PAGE_SIZE, SERIAL_BITS, VERSION, Tables
 from shoal.node.process import inherited
 from shoal.node.process.crash import describe_crash
 from shoal.node.runtime.host import run_in_thread, wall_time
@@ -50,7 +50,9 @@ class JournalFile:
         """From when a new file would have every entry."""
         self._last_cleared = ("", 0.0)
         """The latest error after which the file proved to be sound, and the time."""
-        self._serials = count()
+        # The entry for a crash is dated back into the last run. If every run counted from zero, it could get the key of
+        # that run's first entry, and be ignored.
+        self._serials = count(int(wall_time() * 1000) % (1 << SERIAL_BITS - 1))
         self._lock = threading.Lock()
         self._limiter = trio.CapacityLimiter(1)
         inherited.abandon_in_children(self)

@@ -1,5 +1,6 @@
 """A bug in the journal is counted, and costs as little history as possible."""
 
+import os
 import sqlite3
 from contextlib import closing
 
@@ -122,3 +123,10 @@ async def test_a_run_of_an_older_release_clears_the_cause_of_a_crash(path):
     journal = start(path)
     await journal.flush()
     assert journal.last_crash is None
+
+
+async def test_crash_in_the_millisecond_of_an_earlier_entry_is_recorded(path):
+    (started_at,) = await read(start(path), "agent", "at")
+    os.utime(path, (started_at + 0.0001,) * 2)
+    await trio.sleep(0.005)
+    assert any("killed" in text for text in await read(start(path), "agent", "text"))
