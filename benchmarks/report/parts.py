@@ -166,7 +166,7 @@ PARTS = {
     ),
     "faults32": Part(
         "compare --only host --only rack",
-        "--nodes 32 --repetitions 3",
+        "--nodes 32 --repetitions 1",
         _read_comparison,
         peers="serf",
         is_optional=True,
