@@ -33,7 +33,7 @@ def network() -> Iterator[NamespaceNetwork]:
 @pytest.fixture
 def pods(network: NamespaceNetwork, tmp_path: Path) -> Iterator[Cluster]:
     """Start all pods at once, as podManagementPolicy Parallel does, and wait until each is ready."""
-    environ = {key: value for key, value in pod_environ("").items() if key not in FIXED}
+    environ = {key: value for key, value in pod_environ("shoal-0").items() if key not in FIXED}
     network.write_names(environ["SHOAL_JOIN"], PODS)
     cluster = Cluster(tmp_path, ("--profile", "local"))
     try:
