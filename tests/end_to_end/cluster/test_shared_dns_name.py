@@ -56,7 +56,8 @@ def test_first_node_starts_the_cluster_and_stays_ready(network: NamespaceNetwork
     network.write_names(NAME, [1, 2, 3])
     first.start()
     wait_until("it is ready", lambda: first.ask("GET", "/readyz").status == 200)
-    assert first.ask("GET", "/readyz").json()["warnings"] == [f"found only this node at {NAME}"]
+    silent = ", ".join(agent.bind for agent in others)
+    assert first.ask("GET", "/readyz").json()["warnings"] == [f"running alone: no response from {NAME} ({silent})"]
     assert f"not joined through {NAME} yet: {SUBNET}." in first.messages()
 
     network.write_names(NAME, [2, 3])
