@@ -221,7 +221,6 @@ class Node(BaseNode):
 
         Args:
             member: The member, or its name or ID.
-            node: Another name for `member`, which receives the first positional argument.
             prune: Also remove it from the member list.
         """
         if (node is _OMITTED) == (member is _OMITTED):
