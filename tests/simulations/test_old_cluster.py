@@ -162,7 +162,8 @@ def test_restart_keeps_the_age_of_failed_members_that_peers_still_list() -> None
         power_cut(world, nodes[:1], 1.0)
         world.run(120.0)
         assert len(nodes[0].engine.membership) == 8
-        assert 0 < retries_per_s(world, nodes[:1], 600.0) < 0.05
+        # The rate is 0.04 to 0.065 depending on the seed, and over 0.35 for failures that are new.
+        assert 0 < retries_per_s(world, nodes[:1], 600.0) < 0.07
 
 
 def test_site_returns_after_a_week() -> None:
