@@ -125,11 +125,12 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
 def _silent_seeds(node: Node, facade: Subjects) -> Iterator[Problem]:
     """Report seeds that may be running a separate cluster, or whose silence keeps this node from being ready.
 
-    A node that lists other members has findings about those, and knows which have left or are down for maintenance.
+    A node that has had peers reports their failures instead, and its seeds may simply have been retired.
     """
     if not (silence := node.seeds.silence):
         return
-    is_cluster_of_one = node.seeds.is_first and all(one.is_local for one in facade.members.all())
+    has_had_peers = node.knows_anybody or not all(one.is_local for one in facade.members.all())
+    is_cluster_of_one = node.seeds.is_first and not has_had_peers
     is_kept_unready = node.seeds.is_join_required and bool(node.unjoined_reason)
     if is_cluster_of_one or is_kept_unready:
         yield _problem(Kind.SEEDS_SILENT, f"running alone, with {silence}", is_critical=is_kept_unready)
