@@ -13,9 +13,14 @@ this, and this module decides what each effect means for that state:
 
 An AWAITED peer makes the view partial. SILENT peers do so if they are a *large loss*, which is more than half of the
 members, and at least two. The node *doubts* such a loss for a while, because it may be the one that is cut off.
+After that, it *believes* the failures.
 
 An ARRIVING peer leaves the view complete, or every join would wake all blocking queries in the cluster. It becomes
 AWAITED if its facts are still missing when this node starts a sync, because the tree has had its chance by then.
+
+The *coverage* of B says whether A's copy of B's facts is CURRENT, and if not, why. An OUTDATED copy lacks changes that
+B made before it signed its record, a REPUBLISHING copy still has values of B's previous process, and a copy with a GAP
+has missed a later change.
 
 Changes end in `_update`, which derives the view, and publishes this node's doubt for its peers (`fact_count`).
 """
@@ -80,6 +85,7 @@ class PeerFeed:
         self.witnesses = Witnesses(driver, members, self._counts)
         self._datacenters = PeerDatacenters(self._peers)
         self._timer = trio.CancelScope()
+        # An error in a core handler ends the node, which could otherwise serve a wrong view as complete.
         driver.subscribe(self._on_changed, Changed, is_core=True)
         driver.subscribe(self._on_members_changed, MembersChanged, is_core=True)
         driver.subscribe(lambda effect: self.handle_synced(effect.peer), Synced, is_core=True)
@@ -364,6 +370,8 @@ class PeerFeed:
         for id in believed:
             self._datacenters.update(id, self._members.known(id))
         local = self._membership.get(self._context.own_id)
+        # A starting node holds reads until it has synced. If the link to the other datacenters (the *uplink*) is down,
+        # that wait would only delay the lookups of local services.
         if self._peers.is_uplink_overdue(now) and self._awaits_only_silent_datacenters(local):
             self._peers.stop_waiting()
         view = self._peers.view(now)
