@@ -130,9 +130,13 @@ class LossGuesses:
         return bool(self._records.guesses or self._endings.unsettled) and self._membership.live_count > 1
 
     def handle_view_changed(self) -> None:
-        """Decide what can be decided before anyone reads the new view, and have `LossMarks.run` follow the rest."""
+        """Discard the obsolete guesses before anyone reads the new view, and have `LossMarks.run` decide the rest.
+
+        Nothing is published here. The engine merges all facts of a message before it reports the first, so the view can
+        be complete while the ending or the instance that disproves a guess has not reached the catalog yet.
+        """
         if self._records.guesses:
-            self._decide_guesses()
+            self._discard_obsolete()
             self._losses.changed.set()
 
     def handle_reaped(self, change: Change) -> None:
@@ -143,14 +147,18 @@ class LossGuesses:
 
     def decide(self) -> None:
         """Discard or publish the guesses, and then settle the endings."""
-        self._decide_guesses()
+        self._discard_obsolete()
+        self._publish_guesses()
         self._settle_endings()
 
-    def _decide_guesses(self) -> None:
+    def _discard_obsolete(self) -> None:
         for key, guess in list(self._records.guesses.items()):
             if self._is_obsolete(guess):
                 self._records.discard(key)
-            elif self._has_heard_peers(guess.datacenter) and not self._witnesses.may_drop(guess.owner):
+
+    def _publish_guesses(self) -> None:
+        for key, guess in list(self._records.guesses.items()):
+            if self._has_heard_peers(guess.datacenter) and not self._witnesses.may_drop(guess.owner):
                 self._records.merge(key, guess._replace(is_guess=False))
 
     def _is_obsolete(self, guess: Loss) -> bool:

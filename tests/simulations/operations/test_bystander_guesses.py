@@ -141,7 +141,7 @@ async def test_job_that_ends_while_a_cable_is_out_is_not_lost(cluster, out_s, en
     assert not any("report" in finding for finding in await findings(cluster))
 
 
-@pytest.mark.parametrize("meanwhile", long_cases("it restarts", "its peers restart", "its peers are replaced"))
+@pytest.mark.parametrize("meanwhile", ["it restarts", *long_cases("its peers restart", "its peers are replaced")])
 @simulated(nodes=3)
 async def test_end_of_a_job_is_known_after_restarts_and_replacements(cluster, meanwhile):
     *peers, bystander = cluster.machines
