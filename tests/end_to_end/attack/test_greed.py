@@ -9,7 +9,7 @@ import pytest
 
 from shoal.protocol.swim.sync.streams import PEER_STREAMS_MAX
 from shoal.protocol.ulid import format_ulid
-from shoal.simulations.processes.agent_process import AgentProcess, ExpectationFailed
+from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.end_to_end.attack.greed import (
     ALL_FACTS,
@@ -90,13 +90,28 @@ def test_stalled_streams_do_not_block_a_join(three: Cluster, count: int, each: i
     assert _join_while_held(three, count, each) < IN_WITHIN_S
 
 
+def _join_once_while_held(cluster: Cluster) -> subprocess.CompletedProcess[str]:
+    """Make a single attempt. Stalled streams time out, so a node that retries gets in even without the protection."""
+    newcomer = cluster.other("newcomer")
+    newcomer.start()
+    with ExitStack() as held, gang(cluster.seed, cluster.key_file, GANG) as members:
+        hold_streams(held, members, PEER_STREAMS_MAX)
+        return newcomer.shoal("join", cluster.seed.gossip)
+
+
+@pytest.mark.long
+def test_stalled_streams_give_way_to_the_first_attempt(tmp_path: Path) -> None:
+    with running_cluster(tmp_path, 2) as cluster:
+        joined = _join_once_while_held(cluster)
+    assert joined.returncode == 0, joined.stderr
+
+
 @pytest.mark.long
 def test_stalled_streams_block_a_join_without_the_protection(tmp_path: Path) -> None:
-    with (
-        unprotected_cluster(tmp_path, "places") as cluster,
-        pytest.raises(ExpectationFailed, match="the newcomer is in"),
-    ):
-        _join_while_held(cluster, GANG, PEER_STREAMS_MAX)
+    with unprotected_cluster(tmp_path, "places") as cluster:
+        joined = _join_once_while_held(cluster)
+    assert joined.returncode != 0
+    assert "at capacity" in joined.stdout + joined.stderr
 
 
 # --- all that a node knows ----------------------------------------------------------------------------
