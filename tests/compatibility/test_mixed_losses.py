@@ -20,6 +20,10 @@ def lost(agent):
     return [name for one in findings if one["kind"] == "service-lost" for name in one["services"]]
 
 
+def kinds(agent):
+    return {one["kind"] for one in agent.get("/v1/cluster/status")["findings"]}
+
+
 def offer(cluster, hosts, service):
     for host in hosts:
         assert consul(host).exchange("PUT", "/v1/agent/service/register", {}, {"Name": service}).status == 200
@@ -46,7 +50,7 @@ def test_wrong_loss_from_a_released_member_hides_no_true_one(released, cluster):
     for agent in (new, *hosts):
         agent.send_signal(signal.SIGCONT)
     cluster.wait_all_alive()
-    wait_until("all is well", lambda: old.get("/v1/cluster/status")["verdict"] == "healthy", 60)
+    wait_until("only the versions differ", lambda: kinds(old) == {"versions-differ"}, 60)
     time.sleep(3)  # for the dismissals, and their refutations
 
     for host in hosts:
