@@ -63,6 +63,8 @@ TARGETS = {
 """The upper bounds: a multiple of the release's figure, plus a constant."""
 ROUNDS = 5
 IDLE_S = 10.0
+TINY_IDLE_S = 3.0
+"""Several probe intervals, because an idle agent can sleep through a whole one."""
 QUERY_COUNT = 1_000
 TIMEOUT_S = 60.0
 POLL_S = 0.005
@@ -80,7 +82,7 @@ def command(is_tiny: bool, as_json: bool) -> int:
     try:
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as name:
             trees = trees_with_release(RELEASE, Path(name))
-            figures = list(_compare(trees, 1 if is_tiny else ROUNDS, 1.0 if is_tiny else IDLE_S))
+            figures = list(_compare(trees, 1 if is_tiny else ROUNDS, TINY_IDLE_S if is_tiny else IDLE_S))
     except (OSError, ClientError, ExpectationFailed, subprocess.SubprocessError) as error:
         raise click.ClickException(str(error)) from None
     if as_json:
