@@ -292,6 +292,7 @@ class Carriers:
     def _room_at(self, item: Item) -> float:
         """Return when this node may withdraw its oldest record to publish another. Newcomers must receive it first."""
         store, key = item
+        # A record that no lookup needs, such as a tombstone, is *expendable*. It gives way to any other at once.
         if self.outbox.has_expendable and not store.is_expendable(store.get(key)):
             return -inf
         oldest_since = self.outbox.oldest_since

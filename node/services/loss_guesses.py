@@ -1,22 +1,26 @@
 """Decides whether the failure of an ephemeral member is a loss for the whole cluster.
 
-An ephemeral member that fails with the last instance of a service has lost that service. But a node cannot tell a dead
-peer from its own broken link. Suppose that the cable of host A is out, while B deregisters a job and is switched off.
-A sees every peer fail, and still lists the job on B. If A published that as a loss, every host would page when the
-cable is back, although the others saw the job end properly.
+An *ephemeral* member is one whose failure is routine, such as an autoscaled host. It raises no alert, and is removed
+from the list within minutes. If it fails with the last instance of a service, that service is recorded as *lost*, so
+that the outage is still reported afterward.
+
+But a node cannot tell a dead peer from its own broken link. Suppose that the cable of host A is out, while B
+deregisters a job and is switched off. A sees every peer fail, and still lists the job on B. If A published that as a
+loss, every host would page when the cable is back, although the others saw the job end properly.
 
 So each such loss begins as a *guess*. It counts on this node, and is stored, because this node may really be the only
 survivor. It is published only once this node has a peer, and a view that it can trust. After an ordinary failure, that
 is at once. Until then, the guess ends without a trace if the owner or another instance turns up, or if the cluster has
 already dealt with the owner's end.
 
-Every node that sees an ephemeral member end therefore records an *ending* (`protocol.catalog.ending`). It *settles* the
-ending a little later, when it has no guess left, and only then publishes it. A settled ending says that whatever was
-lost with that member has been published. Two nodes can never each leave that to the other, because the first to settle
-has published its guesses.
+A node that sees an ephemeral member fail, or leave while another member is away, therefore records an *ending*
+(`protocol.catalog.ending`). It *settles* the ending a little later, when it has no guess left, and only then publishes
+it. A settled ending says that whatever was lost with that member has been published. Two nodes can never each leave
+that to the other, because the first to settle has published its guesses.
 
-A published loss can still be wrong. `losses` ends it if any member knows better. An owner that is alive refutes it by
-raising its incarnation, because the dismissal of the wrong loss would also match a later, true one.
+A published loss can still be wrong. If any member knows better, `losses` ends it with a record called a *dismissal*. A
+dismissal names the owner's incarnation, so it would also match a later, true loss. An owner that is alive therefore
+refutes the wrong loss by raising its incarnation.
 """
 
 from collections.abc import Callable, Iterable
@@ -39,7 +43,8 @@ from shoal.protocol.ulid import MemberId
 
 SETTLE_INTERVALS: Final = 30
 """Probe intervals before an ending is settled. Hosts that die together fail one by one, and only the last of them
-leaves a loss. This is shorter than a doubt, so that a host that was cut off has the ending before it must decide."""
+leaves a loss. This is shorter than the time for which a node doubts the failure of most of its peers, so that a host
+that was cut off has the ending before it must decide."""
 
 
 class LossGuesses:

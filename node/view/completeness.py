@@ -5,9 +5,10 @@ host B runs the service `web`, and a load balancer reads the catalog from host A
 until it has synced. When A's firewall breaks, it declares B failed. In both cases `web` works, and A must not report
 that it has no healthy instance.
 
-`peer_feed` reports the state of the node's knowledge as a `View`. The view is *partial* while some peers are *in
-doubt*. A peer is in doubt if this node awaits its facts, or if it failed in a *large loss*: more than half of the
-members went silent together, so the fault may be this node's own. Front ends apply three checks:
+Each member publishes its services and checks as signed key-value pairs, called *facts*. `peer_feed` reports how much of
+that this node knows as a `View`. The view is *partial* while some peers are *in doubt*. A peer is in doubt if this node
+awaits its facts, or if it failed in a *large loss*: more than half of the members went silent together, so the fault
+may be this node's own. If all of two or more peers did, the node is *isolated*. Front ends apply three checks:
 
 * `is_readable` is false while a starting node waits for its first sync, and once the node has left in order to exit. No
   cluster-wide read is served then.
@@ -16,8 +17,9 @@ members went silent together, so the fault may be this node's own. Front ends ap
 * `may_lack_members` tells the Consul and Nomad APIs to fail a list even if it is not empty. Behind its broken firewall,
   A still lists its own services, and the load balancer would drop all others.
 
-The last check covers only whole members, and trouble that may be this node's own. A late change, a newcomer's late
-facts and a full catalog make every node's view partial at once, and must not fail the lists of every node.
+The last check covers only whole members, and trouble that may be this node's own. If one member is slow to deliver a
+change, or a newcomer its facts, or if the catalog is full, every node's view is partial at once. Failing the lists then
+would let one host's trouble stop the updates of every load balancer.
 """
 
 import logging
@@ -51,7 +53,7 @@ _CUT_OFF: Final = {
 _log = logging.getLogger("shoal.catalog")
 
 OnChange = Callable[[Callable[[str], bool]], None]
-"""Called when the view or the doubted peers change. Its argument tells whether a datacenter is unaffected."""
+"""Called when the view or the number of doubted peers changes. Its argument tells if a datacenter is unaffected."""
 
 
 class CatalogUnavailable(TimeoutError):
@@ -74,8 +76,8 @@ class Completeness:
         self._reported_trust = self._trust
         self._changed = trio.Event()
         self._out_of_touch_until = -inf
-        """When this node was last *out of touch*: starting, doubting a large loss, or missing all its peers after a
-        restart. It is infinite while the end of that period is not known."""
+        """The past or future end of the latest period in which this node was *out of touch*: starting, doubting a large
+        loss, or missing all its peers after a restart. It is infinite while that end is not known."""
 
     @property
     def is_readable(self) -> bool:
@@ -84,7 +86,7 @@ class Completeness:
 
     @property
     def is_partial(self) -> bool:
-        """Whether the catalog may lack whole nodes."""
+        """Whether the view is anything but complete, or the node is shutting down."""
         return self.view is not View.COMPLETE or self.is_stopping
 
     @property
@@ -94,7 +96,7 @@ class Completeness:
 
     @property
     def cut_off_reason(self) -> str:
-        """Why an empty result must be reported as an error; empty if it can be trusted."""
+        """Why an empty result must be reported as an error; empty if it can be trusted. Check `is_readable` first."""
         if self.view is View.PARTIAL and self._membership.facts.is_full:
             return CATALOG_FULL
         return _CUT_OFF.get(self.view, "")
@@ -127,7 +129,7 @@ class Completeness:
 
     @property
     def is_long_isolated(self) -> bool:
-        """Whether this node has been isolated for longer than a site with several hosts would doubt its uplink."""
+        """Whether this node is still isolated at the time when it would otherwise have believed a large loss."""
         return self.is_isolated and self._peers.is_doubt_overdue(self._driver.now)
 
     @property

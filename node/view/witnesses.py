@@ -18,8 +18,11 @@ in one of B's *gaps*, the periods for which B may not know who joined (`gaps`). 
     syncs again at its next review  <-      is still complete and sure, and neither lists nor names M
     drops M
 
-The second sync also shows that B did not list M after its view became complete. If M still has time to respond to the
-restarted A, it is dropped only at the deadline at which it would be shown as failed.
+B may also have been catching up during the first sync, and have learned of M since. The second sync begins when B's
+view is known to be complete, so A would receive M's record if B had it.
+
+If M still has time to respond to the restarted A, it is only *written off*. It is then dropped at the deadline at which
+it would be shown as failed, unless a peer has become unsure by then.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -99,6 +102,8 @@ class Witnesses:
         """Count a sync with a possible witness. After the second one, drop the members that the peer does not name."""
         self._close_gaps([peer])
         if self._members.missed() and self._can_testify(peer):
+            # This sync counts even if it preceded these names. They are of members that still have time to respond,
+            # so they can only be written off, and a peer that becomes unsure a moment later cancels that.
             self._name_awaited()
             self._first_synced.add(peer.id)
             if peer.id == self._asked and not self._is_verdict_blocked():
@@ -220,7 +225,8 @@ class Witnesses:
             self._first_synced.clear()
             self._asked = None
         self._published_at = self._driver.now
-        with suppress(InvalidRequest):  # the quota of facts is used up
+        # Services and records are limited to less than the quota of facts, which leaves capacity for this one.
+        with suppress(InvalidRequest):
             self._driver.publish(MISSING_KEY, wanted.encode(), priority=Priority.IMMEDIATE)
 
     # --- finding a witness ----------------------------------------------------------------------
