@@ -176,6 +176,8 @@ class SerfTranslation(Translation):
 
     def _bind_interface(self, name: str, port: int) -> None:
         """Bind to an interface even if this machine lacks it: without `bind`, the node would listen on all of them."""
+        from shoal.node.config.consul.candidates import report_serf_interface  # an agent does not need psutil
+
         bind = self.settings["bind"] = f"{replace_surrogates(name)}:{port}"
         try:
             read_value(BY_KEY["bind"], bind, "interface")
@@ -184,6 +186,7 @@ class SerfTranslation(Translation):
                 f"interface {quote_value(name)} was copied to `bind`, but cannot be used on this machine. The agent "
                 "starts only where that interface has an IP address."
             )
+        report_serf_interface(name, self)
 
     def _translate_tags(self) -> None:
         tags = self._serf.get("tags", {}) | ({"role": self._serf["role"]} if "role" in self._serf else {})

@@ -133,9 +133,10 @@ def _set_host(source: str, key: str, text: str, port: int, result: Translation) 
         report_candidates(source, key, text, result, is_used=False)
         return
     result.set(source, key, complete_address(" ".join(hosts).removeprefix("[").removesuffix("]"), port))
-    if "{{" in text:
+    is_used = key in result.settings
+    if is_used and "{{" in text:
         result.notes.append(f"{source}: the template was replaced with the current address of this machine.")
-    report_candidates(source, key, text, result, is_used=key in result.settings)
+    report_candidates(source, key, text, result, is_used=is_used)
 
 
 def _add_seed(source: str, seed: str, port: int, result: Translation) -> None:

@@ -7,6 +7,7 @@ every candidate beside its own choice, so that the operator can correct it.
 
 from contextlib import suppress
 
+from shoal.node.config.consul.host_addresses import HostAddress, list_addresses
 from shoal.node.config.consul.sockaddr import TEMPLATE, expand, find_candidates
 from shoal.node.config.interface import interface_host
 from shoal.node.config.translation import Translation
@@ -22,20 +23,31 @@ def report_candidates(source: str, key: str, text: str, result: Translation, *, 
         if is_used:
             with suppress(ValueError):  # one template of several may select nothing
                 chosen = ", ".join(expand(template[0]))
-        _add_note(source, key, template[1], chosen, result)
+        _add_note(source, key, find_candidates(template[1]), chosen, result)
 
 
 def report_interface_candidates(source: str, key: str, interface: str, result: Translation) -> None:
     """Add the same note for a `GetInterfaceIP` template that became an interface name."""
-    chosen = f"the interface {interface}"
+    candidates = find_candidates(f'GetInterfaceIP "{interface}"')
+    _add_note(source, key, candidates, _describe_interface(interface), result)
+
+
+def report_serf_interface(interface: str, result: Translation) -> None:
+    """Add the same note for Serf's `interface`, which is an exact name and not a pattern."""
+    with suppress(ValueError):
+        candidates = [one for one in list_addresses() if one.interface == interface and not one.ip.is_link_local]
+        _add_note("interface", "bind", candidates, _describe_interface(interface), result)
+
+
+def _describe_interface(interface: str) -> str:
+    description = f"the interface {interface}"
     with suppress(ValueError):
         if host := interface_host(interface):
-            chosen += f", currently {host}"
-    _add_note(source, key, f'GetInterfaceIP "{interface}"', chosen, result)
+            description += f", currently {host}"
+    return description
 
 
-def _add_note(source: str, key: str, pipeline: str, chosen: str, result: Translation) -> None:
-    candidates = find_candidates(pipeline)
+def _add_note(source: str, key: str, candidates: list[HostAddress], chosen: str, result: Translation) -> None:
     if len(candidates) <= 1:
         return
     listed = ", ".join(f"{one.ip} ({one.interface})" for one in candidates)

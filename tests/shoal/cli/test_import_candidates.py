@@ -93,6 +93,18 @@ def test_default_address_of_serf_names_its_candidates():
     assert choices({"node_name": "n1"}, "serf.json") == [(PRIVATE, {"100.64.0.1"}, "advertise")]
 
 
+@pytest.mark.parametrize(("interface", "found"), [("eth0", [(ETH0, {"10.9.0.1"}, "bind")]), ("wg0", []), ("eth", [])])
+def test_interface_of_serf_names_its_candidates(interface, found):
+    assert choices({"interface": interface}, "serf.json") == found
+
+
+def test_template_that_is_left_out_is_not_called_replaced():
+    Path("consul.json").write_text(json.dumps({"bind_addr": '{{ GetInterfaceIPs "eth0" }}'}))
+    result, _ = import_files([Path("consul.json")])
+    assert result.settings["bind"].startswith("127.0.0.1:")
+    assert not any("replaced" in note for note in result.notes)
+
+
 def test_each_template_of_a_value_has_a_note():
     found = choices({"addresses": {"dns": "{{ GetPrivateIPs }} {{ GetPublicIP }}"}})
     assert found == [(PRIVATE, PRIVATE, "dns"), (PUBLIC, {"8.0.0.1"}, "dns")]
