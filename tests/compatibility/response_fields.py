@@ -2,7 +2,7 @@
 
 `released/responses/VERSION.json` maps each response type of the native API to the paths of its fields. A
 nested field has a path such as `members.name`, so that replacing a nested type cannot hide a new required field. An
-optional field is listed with a question mark.
+optional field is listed with a question mark, and one that can be null is listed again, as `members.rtt_s=null`.
 
 This file imports nothing from its own tree, so that it can load any other.
 """
@@ -12,15 +12,18 @@ import sys
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
-from types import ModuleType
+from types import ModuleType, NoneType
 from typing import Any, get_args, get_type_hints, is_typeddict
 
 RECORDINGS = Path(__file__).parent / "released" / "responses"
+NULL = "=null"
 
 
 def field_paths(kind: Any, prefix: str = "") -> Iterator[str]:
     """Yield the path of every field in a type, looking inside lists, mappings and unions."""
     if not is_typeddict(kind):
+        if kind is NoneType:
+            yield prefix.removesuffix(".") + NULL
         for argument in get_args(kind):
             yield from field_paths(argument, prefix)
         return
@@ -33,7 +36,7 @@ def field_paths(kind: Any, prefix: str = "") -> Iterator[str]:
 def describe(answers: ModuleType) -> dict[str, str]:
     """Return the field paths of each response type in a module, separated by spaces."""
     kinds = {name: kind for name, kind in vars(answers).items() if is_typeddict(kind)}
-    return {name: " ".join(field_paths(kind)) for name, kind in kinds.items()}
+    return {name: " ".join(dict.fromkeys(field_paths(kind))) for name, kind in kinds.items()}
 
 
 def main() -> None:

@@ -11,12 +11,14 @@ import pytest
 from shoal import client
 from shoal.api.native import answers
 from tests.compatibility.recordings import read_recordings
-from tests.compatibility.response_fields import RECORDINGS, describe, field_paths
+from tests.compatibility.response_fields import NULL, RECORDINGS, describe, field_paths
 
 RELEASES = [release for release in read_recordings() if release != "0.1.0-build1"]
 """The first build cannot be part of a current cluster."""
 NEVER_DECODED = {"RefusalAnswer", "Options", "WaitResult"}
 """The client reads error responses without a type, and builds the other two itself."""
+UNRELEASED = set()
+"""The types that are newer than the last recording. Only a new route or a new optional field may use them."""
 
 
 def newly_required(released, current):
@@ -26,16 +28,27 @@ def newly_required(released, current):
     for path in current:
         parent = path.rpartition(".")[0]
         is_parent_sent = not parent or parent in known
-        is_required = not path.endswith("?")
+        is_required = not path.endswith(("?", NULL))
         if is_parent_sent and is_required and path not in released:
             found.append(path)
     return found
 
 
+def no_longer_nullable(released, current):
+    """Return the paths at which the release may send null, and that are still read, but reject null now."""
+    read = {path.removesuffix("?") for path in current}
+    nullable = [path.removesuffix(NULL) for path in released if path.endswith(NULL)]
+    return [path for path in nullable if path in read and path + NULL not in current]
+
+
+def read_responses(release):
+    """If a release has no file, `response_fields` has the command that writes it."""
+    return json.loads((RECORDINGS / f"{release}.json").read_text())
+
+
 @pytest.mark.parametrize("release", RELEASES)
 def test_client_requires_only_released_fields(release):
-    """If a release has no file, `response_fields` has the command that writes it."""
-    released = json.loads((RECORDINGS / f"{release}.json").read_text())
+    released = read_responses(release)
     current = describe(answers)
     breaking = []
     for name in sorted(released.keys() - NEVER_DECODED):
@@ -43,6 +56,23 @@ def test_client_requires_only_released_fields(release):
         paths = newly_required(released[name].split(), current[name].split())
         breaking += [f"{name}.{path}" for path in paths]
     assert not breaking, f"an agent of {release} may omit these fields, so declare them NotRequired: {breaking}"
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_client_accepts_released_nulls(release):
+    released = read_responses(release)
+    current = describe(answers)
+    breaking = []
+    for name in sorted(released.keys() & current.keys() - NEVER_DECODED):
+        paths = no_longer_nullable(released[name].split(), current[name].split())
+        breaking += [f"{name}.{path}" for path in paths]
+    assert not breaking, f"an agent of {release} may send null in these fields, so keep `| None`: {breaking}"
+
+
+def test_new_types_are_declared():
+    """A type without a recording is compared with nothing, so it could hide a new required field of an old route."""
+    new = describe(answers).keys() - read_responses(RELEASES[-1]).keys()
+    assert new == UNRELEASED, "keep the types of released routes, and list those of new routes or fields in UNRELEASED"
 
 
 def test_client_has_no_other_response_types():
@@ -74,3 +104,16 @@ class Outer(TypedDict):
 )
 def test_comparison_finds_new_required_fields(released, breaking):
     assert newly_required(released.split(), field_paths(Outer)) == breaking
+
+
+@pytest.mark.parametrize(
+    ("released", "breaking"),
+    [
+        pytest.param("id groups? groups=null groups.name groups.name=null", [], id="unchanged"),
+        pytest.param("id groups? groups.name", [], id="newly nullable"),
+        pytest.param("id gone gone=null", [], id="no longer read"),
+        pytest.param("id id=null", ["id"], id="no longer nullable"),
+    ],
+)
+def test_comparison_finds_rejected_nulls(released, breaking):
+    assert no_longer_nullable(released.split(), list(field_paths(Outer))) == breaking
