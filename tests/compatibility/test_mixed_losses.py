@@ -64,19 +64,20 @@ def test_wrong_loss_from_a_released_member_hides_no_true_one(released, cluster):
 
 
 def test_resumed_member_brings_no_retired_host_to_a_released_newcomer(released, cluster):
-    old = cluster.make("old", "--reap-after", "10")
-    old.command = released
+    # Without a peer, `old` could not drain its gossip queue, and would itself tell the newcomer of the leave.
+    old, peer = (cluster.make(name, "--reap-after", "10") for name in ("old", "peer"))
+    old.command = peer.command = released
     sleeper = cluster.make("sleeper")
     retired = cluster.make("retired", "--ephemeral")
     cluster.start_made()
     offer(cluster, [retired], "report")
     sleeper.send_signal(signal.SIGSTOP)
-    wait_until("the cluster has forgotten the sleeper", lambda: "sleeper" not in old.statuses(), 90)
+    wait_until("the cluster has forgotten the sleeper", lambda: "sleeper" not in old.statuses() | peer.statuses(), 90)
     wait_until("it is failed", lambda: retired.sees("sleeper", "failed"), 30)
     time.sleep(30)  # until nobody gossips to it
     retired.send_signal(signal.SIGINT)
     assert retired.wait_end() == 0
-    wait_until("the retired host is forgotten", lambda: "retired" not in old.statuses(), 30)
+    wait_until("the retired host is forgotten", lambda: "retired" not in old.statuses() | peer.statuses(), 30)
     newcomer = cluster.make("newcomer")
     newcomer.command = released
     newcomer.start(join=[old.gossip, sleeper.gossip])
@@ -86,4 +87,5 @@ def test_resumed_member_brings_no_retired_host_to_a_released_newcomer(released, 
     wait_until("the sleeper has dropped it", lambda: "retired" not in sleeper.statuses(), 60)
     wait_until("they have met", lambda: newcomer.sees("sleeper", "alive"), 60)
     assert "retired" not in newcomer.messages()
+    assert "retired" not in newcomer.statuses()
     assert lost(old) == lost(sleeper) == lost(newcomer) == []
