@@ -203,6 +203,27 @@ def test_cut_off_observer_has_no_witness_for_a_group():
     assert not changes([observer])
 
 
+@pytest.mark.slow
+def test_witness_still_counts_after_its_host_is_removed():
+    with cluster(60) as (world, (observer, accuser, late, *others)):
+        rack = others[:5]
+        for victim in rack:
+            world.crash(victim, host=True)
+            report_silent(world, accuser, victim, observer)
+        world.run(2.5)
+        world.crash(late, host=True)
+        report_silent(world, accuser, late, observer)
+        world.run(2)
+        for victim in rack:
+            member = observer.engine.membership.get(victim.id)
+            observer.engine.reaper.reap(observer.now(world.now), member, member.gone_at)
+        world.run(3)
+    verdict = changes([observer])[-1]
+    assert verdict.id == late.id
+    assert verdict.evidence.cause is Cause.HOST_SILENT
+    assert not is_host_silent(verdict.evidence.paths)
+
+
 def test_lone_survivor_of_a_mass_exit_waits_for_no_confirmations():
     with cluster(8) as (world, (survivor, *others)):
         for victim in others:
