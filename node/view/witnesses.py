@@ -225,7 +225,8 @@ class Witnesses:
             self._first_synced.clear()
             self._asked = None
         self._published_at = self._driver.now
-        # Services and records are limited to less than the quota of facts, which leaves capacity for this one.
+        # Services and records are limited to less than the quota of facts, so this one should always fit. If it did
+        # not, peers could mistake this node for a witness.
         with suppress(InvalidRequest):
             self._driver.publish(MISSING_KEY, wanted.encode(), priority=Priority.IMMEDIATE)
 

@@ -34,7 +34,7 @@ def report_interface_candidates(source: str, key: str, interface: str, result: T
 
 def report_serf_interface(interface: str, result: Translation) -> None:
     """Add the same note for Serf's `interface`, which is an exact name and not a pattern."""
-    with suppress(ValueError):
+    with suppress(ValueError):  # the interfaces cannot be listed, and the caller reports that `bind` is unusable
         candidates = [one for one in list_addresses() if one.interface == interface and not one.ip.is_link_local]
         _add_note("interface", "bind", candidates, _describe_interface(interface), result)
 
