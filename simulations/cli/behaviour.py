@@ -1,11 +1,13 @@
-"""The `behaviour` command: compare the engine's behavior with saved hashes."""
+"""The `behaviour` command: compare the behavior of engines and nodes with saved hashes."""
 
 import click
 
 from shoal.simulations.behaviour import cases, hash_all, read_kept, stored_cases, write_kept
 from shoal.simulations.cli.arguments import choose_scenarios, parse_seeds, scenarios_option
 from shoal.simulations.cli.root import EXIT_VIOLATED
+from shoal.simulations.node_behaviour import hash_histories
 from shoal.simulations.parent_behaviour import find_parent, hash_at
+from shoal.simulations.scenario import Scenario
 
 
 @click.command("behaviour", short_help="Check that the engine's behavior is unchanged.")
@@ -14,10 +16,11 @@ from shoal.simulations.parent_behaviour import find_parent, hash_at
 @click.option("--write", is_flag=True, help="Save the current hashes.")
 @click.pass_context
 def command(ctx: click.Context, names: str, seeds_text: str | None, write: bool) -> None:
-    """Compare the engine's behavior with the hashes in simulations/behaviour.json. Exits with 1 if any differs.
+    """Compare the current behavior with the hashes in simulations/behaviour.json. Exits with 1 if any differs.
 
-    That file has one run of each scenario. Renaming code or rewording messages does not change its hashes. After an
-    intended change in behavior, run `make regenerate` and give the reason in the commit message.
+    That file has one run of each scenario, and a few histories of whole nodes, which --scenarios and --seeds omit.
+    Renaming code or rewording messages does not change its hashes. After an intended change in behavior, run
+    `make regenerate` and give the reason in the commit message.
 
     For a refactoring, --seeds runs each profile with and without encoding, both here and at the parent commit. That is
     HEAD if the checkout has changes, and otherwise the commit before it. Each seed takes a few minutes.
@@ -25,7 +28,7 @@ def command(ctx: click.Context, names: str, seeds_text: str | None, write: bool)
     seeds = () if seeds_text is None else parse_seeds(seeds_text)
     scenarios = choose_scenarios(names)
     if write:
-        rows = hash_all(stored_cases(scenarios))
+        rows = _hash_stored(scenarios, with_histories=not names)
         write_kept((read_kept() if names else {}) | rows)
         click.echo(f"saved the hashes of {len(rows):,} runs")
         return
@@ -33,12 +36,12 @@ def command(ctx: click.Context, names: str, seeds_text: str | None, write: bool)
         click.echo(f"comparing with commit {parent}")
         chosen = cases(scenarios, seeds)
         kept = hash_at(parent, chosen)
+        rows = hash_all(chosen)
     else:
         if seeds:
             click.echo("--seeds needs the git history, so only the stored runs are compared", err=True)
-        chosen = stored_cases(scenarios)
         kept = read_kept()
-    rows = hash_all(chosen)
+        rows = _hash_stored(scenarios, with_histories=not names)
     changed = {
         row: [seed for seed, number in numbers.items() if kept.get(row, {}).get(seed) != number]
         for row, numbers in rows.items()
@@ -50,3 +53,10 @@ def command(ctx: click.Context, names: str, seeds_text: str | None, write: bool)
     click.echo(f"{sum(map(len, rows.values())):,} runs, {count:,} differ")
     if count:
         ctx.exit(EXIT_VIOLATED)
+
+
+def _hash_stored(scenarios: list[Scenario], *, with_histories: bool) -> dict[str, dict[int, str]]:
+    rows = hash_all(stored_cases(scenarios))
+    if with_histories:
+        rows |= hash_histories()
+    return rows
