@@ -1,7 +1,8 @@
 """Removal of members from the list: reaping after a timeout, pruning on request, replacement and revocation.
 
 A failed or departed member stays on the list for `Settings.reap_after_s`. Reaping leaves a tombstone with its last
-incarnation, so that stale gossip cannot bring it back.
+incarnation, so that stale gossip cannot bring it back. A newcomer has no tombstones, so reaping also drops the queued
+gossip about the member. A node without peers cannot drain its queue, and would pass that gossip to the next to join.
 
 An ephemeral member stays only for `EPHEMERAL_LISTED_S`, unless it has failed and its datacenter has no live member: the
 list is then the only record that the site is down. It keeps its contact too, so a long split still heals.
@@ -82,7 +83,7 @@ class Reaper:
         """Reap a member that has a successor. The tombstone is backdated, so that peers reap it when they sync."""
         if self._context.membership.successor(member) is None:
             return False
-        self.reap(now, member, now - self._context.settings.reap_after_s, Cause.REPLACED)
+        self.reap(now, member, now - self._context.settings.reap_after_s, Cause.REPLACED, is_news=True)
         return True
 
     def reap_surplus(self, now: float) -> None:
@@ -96,7 +97,7 @@ class Reaper:
         if eviction is None or not eviction.prune or member.status is not Status.LEFT:
             return False
         self._context.counters.prunes += 1
-        self.reap(now, member, gone_at=now - self._context.settings.reap_after_s)
+        self.reap(now, member, gone_at=now - self._context.settings.reap_after_s, is_news=True)
         self._context.publish(now, MemberEvent.LEFT, member.id)
         return True
 
@@ -109,10 +110,15 @@ class Reaper:
             is_replaced = self._context.membership.successor(member) is not None
             self._context.timers.arm(now if is_replaced else at, Timer.REAP, member.id)
 
-    def reap(self, now: float, member: Member, gone_at: float, cause: Cause | None = None) -> None:
-        """Remove a member, and leave a tombstone that dates from `gone_at`."""
+    def reap(
+        self, now: float, member: Member, gone_at: float, cause: Cause | None = None, *, is_news: bool = False
+    ) -> None:
+        """Remove a member, and leave a tombstone that dates from `gone_at`.
+
+        `is_news` means that the peers need the queued claims about the member in order to remove it too.
+        """
         self._context.change(now, ChangeKind.REAP, member, status=Status.LEFT if cause else None, cause=cause)
-        self._forget(now, member, gone_at)
+        self._forget(now, member, gone_at, is_news=is_news)
 
     def drop_if_unheard(self, now: float, id: MemberId) -> None:
         """Remove a member that the cluster has removed, if it has failed here and this node does not vouch for it."""
@@ -121,7 +127,10 @@ class Reaper:
             self._context.change(now, ChangeKind.REAP, member, note=REMOVED_NOTE)
             self._forget(now, member, member.gone_at)
 
-    def _forget(self, now: float, member: Member, gone_at: float) -> None:
+    def _forget(self, now: float, member: Member, gone_at: float, *, is_news: bool = False) -> None:
+        has_peers = self._context.membership.live_count > 1
+        if not (is_news and has_peers):
+            self._gossip.queue.drop(member.id)
         self._suspicions.clear(member.id)
         self._context.timers.disarm(Timer.REAP, member.id)
         self._facts.drop(member.id)

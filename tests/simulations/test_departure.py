@@ -299,6 +299,30 @@ def test_left_and_failed_members_are_reaped() -> None:
     assert all(len(node.engine.membership) == 3 for node in nodes[:3])
 
 
+@pytest.mark.parametrize("removal", ["timeout", "prune"])
+@pytest.mark.parametrize("departure", ["leave", "force-leave", "crash"])
+def test_lone_member_tells_a_newcomer_nothing_of_a_removed_host(departure: str, removal: str) -> None:
+    """Without a peer, the member cannot drain its gossip queue."""
+    world, (lone, retired) = local_cluster(2, settings=Settings.local(reap_after_s=60.0))
+    if departure == "leave":
+        leave(world, retired)
+    world.crash(retired)
+    world.run(30.0)
+    if departure == "force-leave":
+        force_leave(world, lone, retired)
+    if removal == "prune":
+        force_leave(world, lone, retired, prune=True)
+    assert world.run_until(lambda: status(lone, retired) is None, 90.0) is not None
+
+    newcomer = world.add()
+    world.join(newcomer, lone)
+    world.run(10.0)
+    assert all_alive([lone, newcomer])
+    assert status(newcomer, retired) is None
+    assert newcomer.engine.membership.forgotten(retired.id) is None
+    assert not changes(newcomer, ChangeKind.REAP)
+
+
 @pytest.mark.slow
 def test_reaped_member_rejoins_through_its_stored_contacts() -> None:
     world, nodes = local_cluster(4, settings=Settings.local(reap_after_s=300.0))
