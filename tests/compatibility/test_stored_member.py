@@ -1,6 +1,6 @@
 """The data of a released cluster member opens whole.
 
-`write_member`, `write_tls`, `write_catalog` and `write_records` describe the archives.
+`write_member`, `write_tls`, `write_catalog`, `write_records` and `write_endings` describe the archives.
 """
 
 import socket
@@ -16,6 +16,7 @@ from shoal.simulations.processes.agent_process import OFF, AgentProcess, run_sho
 from shoal.simulations.processes.cluster import Cluster
 from tests.compatibility.archives import unpack, without_new_fields
 from tests.compatibility.write_catalog import DATACENTERS, catalog, external_instances, lost_services
+from tests.compatibility.write_endings import lost_at, stored_endings, stored_guesses
 from tests.compatibility.write_member import (
     ADDRESSES,
     KINDS,
@@ -35,6 +36,8 @@ pytestmark = pytest.mark.end_to_end
 DOWNTIME_S = 60
 FORGOTTEN_S = 3_600
 """After this long, no node lists a failed ephemeral member, so only the records describe its losses."""
+EXCUSED_S = 600
+"""After this long, failed ephemeral members are forgotten too, but maintenance still excuses a failure."""
 RENEWAL_DUE_S = 16 * 86_400
 SHOAL_IN_THE_PAST = """
 import time
@@ -44,6 +47,16 @@ time.time = lambda: time.time_ns() / 10**9
 from shoal.cli import main
 main()
 """
+
+
+def from_both_sources(*releases):
+    """Run a test on each release's data directory and backup.
+
+    Only the newest backup is opened in CI, where `test_stored_data` restores one of every release much faster.
+    """
+    cases = [(release, "data directory") for release in releases]
+    cases += [pytest.param(release, "backup", marks=pytest.mark.long) for release in releases[:-1]]
+    return pytest.mark.parametrize(("release", "source"), [*cases, (releases[-1], "backup")])
 
 
 @contextmanager
@@ -111,8 +124,7 @@ def check_join_tokens_are_redeemed(agent, secrets):
         newcomer.kill()
 
 
-@pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@from_both_sources("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")
 def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
     """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -135,7 +147,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -155,7 +167,7 @@ def test_spooled_entries_join_the_journal_once(tmp_path, release):
             agent.kill()
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
     """Without `state.db`, only `inherited.json` has the region and requires a token."""
     agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
@@ -173,7 +185,7 @@ def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 def test_peer_states_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(f"{release}-member", source, agent, tmp_path)
@@ -199,7 +211,7 @@ def tls_cluster(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory"])
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
 def test_stored_certificates_are_served(tls_cluster, tmp_path):
     """The host starts first, so it has no signer to ask."""
     signer, host, expected = tls_cluster
@@ -211,8 +223,7 @@ def test_stored_certificates_are_served(tls_cluster, tmp_path):
         assert run_shoal("keys", "ca", "--data-dir", str(agent.data_dir)).stdout == ca_file.read_text()
 
 
-@pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@from_both_sources("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")
 def test_stored_ca_renews_the_certificates(tls_cluster, tmp_path):
     signer, host, expected = tls_cluster
 
@@ -255,7 +266,7 @@ def wait_served(agent, read, expected):
 
 
 @pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
-@pytest.mark.parametrize("release", ["0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", ["0.6.0", pytest.param("0.7.0", marks=pytest.mark.long), "0.8.0"])
 def test_stored_external_nodes_and_losses_are_served(two_sites, release):
     """The stale agent starts first, to show that it has what n1's stored deregistration and dismissal must override."""
     cluster, expected = two_sites
@@ -273,12 +284,12 @@ def test_stored_external_nodes_and_losses_are_served(two_sites, release):
 
 
 @pytest.fixture
-def survivors(tmp_path, release, source, later_s):
-    """Yield the cluster of a `write_records` archive, not yet started, and `expected.json`."""
+def survivors(tmp_path, release, archive, source, later_s):
+    """Yield the cluster of a `write_records` or `write_endings` archive, not yet started, and `expected.json`."""
     cluster = Cluster(tmp_path, ("--profile", "local", "--consul-http", "127.0.0.1:0"))
     for name in ("n1", "stale"):
         cluster.make(name)
-    expected = unpack(f"{release}-records", source, cluster.seed, tmp_path)
+    expected = unpack(f"{release}-{archive}", source, cluster.seed, tmp_path)
     with silent_peers("n1"):  # every agent gets a new address
         for agent in cluster.agents:
             set_clock_back(agent, expected["killed_at"] + later_s)
@@ -296,7 +307,8 @@ def survivors(tmp_path, release, source, later_s):
         pytest.param("backup", FORGOTTEN_S, marks=pytest.mark.long),
     ],
 )
-@pytest.mark.parametrize("release", ["0.7.0"])
+@pytest.mark.parametrize("release", ["0.7.0", "0.8.0"])
+@pytest.mark.parametrize("archive", ["records"])
 def test_stored_records_outlive_their_authors(survivors):
     """The stale agent starts first, to show that it has what n1's tombstones, horizon and dismissal must override."""
     cluster, expected = survivors
@@ -315,9 +327,9 @@ def test_stored_records_outlive_their_authors(survivors):
     def records_with_n1_times(get):
         """Each member dates a failure or a leave by itself, and a newcomer may get either copy."""
         found = records(get)
-        for name, lost_at in current["lost_at"].items():
+        for name, time_on_n1 in current["lost_at"].items():
             if found["lost_at"].get(name) == outdated["lost_at"][name]:
-                found["lost_at"][name] = lost_at
+                found["lost_at"][name] = time_on_n1
         return found
 
     stale = cluster.agent("stale")
@@ -334,3 +346,31 @@ def test_stored_records_outlive_their_authors(survivors):
     newcomer.command = stale.command
     newcomer.start(join=[stale.gossip])
     wait_served(newcomer, records_with_n1_times, current)
+
+
+@pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
+@pytest.mark.parametrize(("release", "archive", "later_s"), [("0.8.0", "endings", EXCUSED_S)])
+def test_stored_guesses_are_decided_once_there_is_a_peer(survivors):
+    """Each agent first runs alone. Then n1's guess becomes a loss, and its ending of `batch` ends the other's guess."""
+    cluster, expected = survivors
+    current, outdated = expected["n1"], expected["stale"]
+    assert (set(current["lost_at"]), set(outdated["lost_at"])) == ({"web"}, {"job"})
+    n1, stale = cluster.agents
+
+    def is_parked_excused(agent):
+        return agent.metric("shoal_member_excused", datacenter="dc1", member="parked", reason="maintenance") == 1
+
+    for agent in (n1, stale):
+        agent.spawn()
+    for agent in (n1, stale):
+        agent.wait_listening()
+        wait_served(agent, lost_at, expected[agent.name]["lost_at"])
+        assert stored_guesses(agent.data_dir) == expected[agent.name]["stored"]["guesses"]
+        wait_until("maintenance excuses `parked`", lambda agent=agent: is_parked_excused(agent), 60)
+
+    assert stale.shoal("join", n1.gossip).returncode == 0
+    settled = {id: ending | {"is_settled": True} for id, ending in current["stored"]["endings"].items()}
+    for agent in (n1, stale):
+        wait_served(agent, lost_at, current["lost_at"])
+        wait_until("it has every ending", lambda agent=agent: stored_endings(agent.data_dir) == settled, 60)
+        wait_until("it has no guess left", lambda agent=agent: not stored_guesses(agent.data_dir), 60)
