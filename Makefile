@@ -133,9 +133,12 @@ INTEROP_TESTS := \
     tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
     tests/end_to_end/discovery/test_dns_clients.py::test_dig \
     tests/platforms/test_dependencies.py::test_wheel_works_with_the_newest_releases
-PREVIOUS_RELEASE := 0.7.0
+PREVIOUS_RELEASE := 0.8.0
 ROLLING_UPGRADE := tests/compatibility/test_upgrade_in_turn.py::test_members_stay_healthy_throughout_a_rolling_upgrade
+# `make test-host` upgrades a TLS cluster from the release before the previous one, so here that release only takes part
+# in the shared catalog. `make test-long` runs its other cases.
 MIXED_VERSION_TESTS := \
+    -k "not 0.7.0 or test_mixed_catalog" \
     "$(ROLLING_UPGRADE)[$(PREVIOUS_RELEASE)]" \
     tests/compatibility/test_mixed_catalog.py \
     tests/compatibility/test_mixed_limits.py \
@@ -172,7 +175,8 @@ test-programs: setup
 # Upgrades from the last two releases. `make test-packages` adds the earlier ones.
 test-host: export SHOAL_PACKAGES = 1
 test-host: setup
-	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py -k "not 0.2.0 and not 0.3.0 and not 0.4.0 and not 0.5.0"
+	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py \
+	    -k "not 0.2.0 and not 0.3.0 and not 0.4.0 and not 0.5.0 and not 0.6.0"
 
 test-long: export SHOAL_PACKAGES = 1
 test-long: export SHOAL_EXAMPLES ?= 3

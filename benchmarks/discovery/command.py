@@ -39,8 +39,8 @@ PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "propagation
 WITH_CONSUL = {"propagation", "failover"}
 ON_SWITCH = {*WITH_CONSUL, "calls"}
 """The parts in which each agent has its own network."""
-PREVIOUS_RELEASE = "0.7.0"
-RECENT_RELEASES = (PREVIOUS_RELEASE, "0.6.0", "0.5.0", "0.4.0")
+PREVIOUS_RELEASE = "0.8.0"
+RECENT_RELEASES = (PREVIOUS_RELEASE, "0.7.0", "0.6.0", "0.5.0", "0.4.0")
 """0.4.0 shows the effect of the relay tree, because it has none."""
 PRODUCTS = {"shoal": "Shoal", **{version: f"Shoal {version}" for version in RECENT_RELEASES}, "consul": "Consul"}
 
@@ -149,7 +149,7 @@ def command(
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
     beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, and `reads` looks up
-    services through DNS and HTTP, both beside 0.7.0.
+    services through DNS and HTTP, both beside 0.8.0.
 
     `propagation` times changes until other hosts have them, beside Consul and the releases since 0.4.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
@@ -157,12 +157,12 @@ def command(
     `failover` times `db.query.consul` in two datacenters after a power cut, beside Consul. It needs root, and takes ten
     minutes.
 
-    `external` measures idle agents and newcomers with 0 and 999 external entries, in alternating rounds with 0.7.0. It
+    `external` measures idle agents and newcomers with 0 and 999 external entries, in alternating rounds with 0.8.0. It
     needs root, and takes half an hour. With `--only external`, --agents sets its size and selects no other part.
 
     `calls` sends requests through `shoal.httpx` during a rolling restart, a kill, restarts of agents and a power cut.
     With `--only calls`, --agents and --loss apply to those. It then calls a slow route and a hung server, beside a
-    random choice and 0.7.0. It needs root, httpx, FastAPI and uvicorn, and takes four minutes.
+    random choice and 0.8.0. It needs root, httpx, FastAPI and uvicorn, and takes four minutes.
     """
     machine = this_machine()
     parts = _choose_parts(only, has_filter=bool(products or rows), has_size=bool(agents), has_loss=bool(loss))

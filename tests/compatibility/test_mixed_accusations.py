@@ -12,7 +12,9 @@ pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 
 @pytest.mark.parametrize(
-    "released", ["0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"], indirect=True
+    "released",
+    ["0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"],
+    indirect=True,
 )
 async def test_released_agent_relays_and_refutes_a_report_of_silence(old, tmp_path, monkeypatch):
     def config(name):

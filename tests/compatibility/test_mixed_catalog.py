@@ -9,7 +9,7 @@ from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-MIXES = [("0.4.0", "0.5.0", "0.6.0", "0.7.0"), ("0.7.0",)]
+MIXES = [("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), ("0.8.0",)]
 """The releases in each cluster.
 
 0.4.0 has no relay tree and signs no digest. Its members gossip the changes that they receive, and the others publish

@@ -61,7 +61,7 @@ def test_mixed_cluster_rejects_a_second_node_until_it_is_upgraded(released, clus
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("released", ["0.5.0", "0.6.0", "0.7.0"], indirect=True)
+@pytest.mark.parametrize("released", ["0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True)
 def test_released_member_that_joins_later_sees_the_nodes_with_unique_names(released, cluster):
     east = cluster.make("e1", "--datacenter", "east")
     west = cluster.make("w1", "--datacenter", "west")
@@ -76,7 +76,8 @@ def test_released_member_that_joins_later_sees_the_nodes_with_unique_names(relea
 
 @pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
 @pytest.mark.parametrize(
-    "release", [*(pytest.param(one, marks=pytest.mark.long) for one in EARLIER_RELEASES), "0.5.0", "0.6.0", "0.7.0"]
+    "release",
+    [*(pytest.param(one, marks=pytest.mark.long) for one in EARLIER_RELEASES), "0.5.0", "0.6.0", "0.7.0", "0.8.0"],
 )
 def test_stored_node_resolves_after_an_upgrade_that_renames_the_site(tmp_path, release, source):
     flags = ("--license", str(tmp_path / "first.license"), "--acl", "--consul-http", "127.0.0.1:0")

@@ -16,7 +16,9 @@ def revoked_ids(agent):
 
 
 @pytest.mark.parametrize(
-    "released", ["0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"], indirect=True
+    "released",
+    ["0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"],
+    indirect=True,
 )
 def test_older_agent_relays_a_revocation_and_keeps_it_through_a_downgrade(released, tmp_path):
     public_key = format_public_key(write_signing_key(tmp_path / "operator.key").public_key)

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 
 @pytest.mark.parametrize(
-    "released", ["0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"], indirect=True
+    "released", ["0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True
 )
 def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
     """Each node restarts twice, so that the remaining old members also receive a restart announcement."""

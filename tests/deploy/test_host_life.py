@@ -22,7 +22,7 @@ from tests.support.polling import hold_for
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 MANUAL = Manual()
-RELEASES = {version: commit_of(version) for version in ("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")}
+RELEASES = {version: commit_of(version) for version in ("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")}
 WITHOUT_CA = ("0.2.0", "0.3.0")
 CONFIG = "/etc/shoal/shoal.toml"
 GLOBAL_SERVER = "/etc/systemd/resolved.conf.d/shoal.conf"

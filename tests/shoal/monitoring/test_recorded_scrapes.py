@@ -16,8 +16,8 @@ from tools.pages.metrics_page import RULES
 
 pytestmark = pytest.mark.slow
 
-RELEASES = ("0.6.0", "0.7.0")
-"""The last release whose rules derive their own verdicts instead of reading the agents', and the previous release."""
+RELEASES = ("0.6.0", "0.7.0", "0.8.0")
+"""The last release whose rules derive their own verdicts instead of reading the agents', and the releases since."""
 EVALUATION_S = 15
 FIRING = 'ALERTS{alertstate="firing"}'
 
