@@ -25,7 +25,6 @@ from shoal.node.services.topic_index import Topic
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID, Check, CheckStatus, serf_health
-from shoal.protocol.catalog.dns import AGENT_SERVICE
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -360,22 +359,6 @@ class CatalogView:
     def has_leader(self) -> bool:
         """Return whether the catalog has synced and any member is alive."""
         return not self.sync.is_partial and any(member.serf_status is Status.ALIVE for member in self._node.membership)
-
-    def is_cut_off(self, datacenter: str | None = None) -> bool:
-        """Return whether a load balancer must not act on this node's list of a datacenter, or by default of all.
-
-        That is so if the node may lack whole members. It is also so if its view is partial and has none of the users'
-        services, because such a list is as good as empty.
-        """
-        if self.sync.may_lack_members(datacenter):
-            return True
-        is_partial = self.sync.is_partial if datacenter is None else self.sync.is_partial_in(datacenter)
-        return is_partial and not self.has_user_services(datacenter)
-
-    def has_user_services(self, datacenter: str | None = None) -> bool:
-        """Return whether a datacenter, or by default any, has a service other than the agents' own."""
-        names = (name for name in self._catalog.listings.by_name if name not in (OWN_SERVICE, AGENT_SERVICE))
-        return any(datacenter is None or datacenter.lower() in self.datacenters_of(name) for name in names)
 
     def is_unconfirmed(self, member_id: str) -> bool:
         """Return whether a member may only seem failed because this node is cut off."""

@@ -15,6 +15,7 @@ from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import format_host_port, is_loopback, pack_host
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+from shoal.protocol.status import Status
 
 
 class Target(NamedTuple):
@@ -35,11 +36,13 @@ class AgentTargets:
 def incomplete_reason(facade: Facade) -> str:
     """Say why this node may lack targets that it listed before. Return an empty string if it has them all.
 
-    Isolation alone is no reason: the node keeps the members that it lost as failed.
+    Isolation alone is no reason: the node keeps the members that it lost as failed. Nor is anything else once the node
+    has been alone for `isolation_grace`, or Prometheus would never get a new target.
     """
     sync = facade.catalog.sync
     has_all = sync.missing() and all(map(facade.catalog.lists_as_failed, sync.missing()))
-    return facade.away_reason or sync.unreadable_reason or ("" if has_all else sync.cut_off_reason)
+    carries_on_alone = facade.members.overview().counts[Status.ALIVE] <= 1 and not sync.unlistable_reason()
+    return facade.away_reason or sync.unreadable_reason or ("" if has_all or carries_on_alone else sync.cut_off_reason)
 
 
 def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:

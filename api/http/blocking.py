@@ -81,7 +81,7 @@ def require_certainty(request: Request, catalog: CatalogView, reason: str) -> No
 
 
 def require_members(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
-    """Return unless the node is cut off. The Consul and Nomad APIs call it for a list of services or an empty result.
+    """Return unless lists fail. The Consul and Nomad APIs call it for a list of services or an empty result.
 
     `?stale` and `?cached` are no exceptions. A Consul client without servers fails a stale read too. It serves a cached
     result only if it has one from before the outage, which is what the caller already has.
@@ -89,13 +89,13 @@ def require_members(request: Request, catalog: CatalogView, datacenter: str | No
     Raises:
         MustWait, Problem: as `require_contact` does.
     """
-    if catalog.is_cut_off(datacenter):
-        reject_guess(request, catalog)
+    if reason := catalog.sync.unlistable_reason(datacenter):
+        _wait_or_fail(request, catalog, reason)
 
 
 def reject_guess(request: Request, catalog: CatalogView) -> NoReturn:
-    """Raise as `require_members` does, for a result that was built while the node was cut off."""
-    _wait_or_fail(request, catalog, NO_LEADER)
+    """Raise as `require_members` does, for a result that was built while lists failed."""
+    _wait_or_fail(request, catalog, "this node may be cut off from its cluster, so the failed members may be alive")
 
 
 def _wait_or_fail(request: Request, catalog: CatalogView, reason: str) -> NoReturn:
@@ -113,7 +113,7 @@ def wait_for_returned_peers(request: Request, catalog: CatalogView) -> None:
 def _unavailable(request: Request, reason: str) -> Problem:
     if is_native(request.path):
         return Problem(503, "CATALOG_UNAVAILABLE", reason, {"Retry-After": "1"})
-    return Problem(500, "CATALOG_UNAVAILABLE", NO_LEADER)
+    return Problem(500, "CATALOG_UNAVAILABLE", f"{NO_LEADER}: {reason}")
 
 
 async def _wait_until_readable(request: Request, catalog: CatalogView) -> None:

@@ -120,7 +120,8 @@ class EventBuffer:
     def _read(self, node: CatalogNode, before: _Reported) -> _Reported:
         catalog = self._facade.catalog
         index = catalog.index(TopicWatch("node", node.name))
-        if index == before.index or (node.is_failed and catalog.is_unconfirmed(node.member_id)):
+        is_guess = node.is_failed and catalog.is_unconfirmed(node.member_id) and catalog.sync.unlistable_reason()
+        if index == before.index or is_guess:
             return before
         rows = (registration(node, service) for service in available(catalog, node, catalog.services_of(node)))
         member = None if node.is_external else self._facade.members.named(node.name)

@@ -73,30 +73,18 @@ class ServiceRoutes(Handlers):
     def list(self, request: Request) -> Steps[Response]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
-        self._require_names(request)
+        require_members(request, self._facade.catalog)
 
         def build() -> Steps[Built]:
             tags = yield from self._tags_in(query)
-            self._require_names(request)  # it may have been cut off between two steps
-            if not tags:
-                require_contact(request, self._facade.catalog)
+            require_members(request, self._facade.catalog)  # it may have been cut off between two steps
             if not (tags and _is_default_namespace(query)):
                 return [], ""
             named = yield from tags.in_order()
             shapes = (JsonObject.of(NomadTaggedService, ServiceName=name, Tags=JsonList(tags)) for name, tags in named)
             return JsonList([JsonObject.of(NomadServices, Namespace=NAMESPACE, Services=JsonList(shapes))]), ""
 
-        return self._respond(request, NAMES_WATCHES, build())
-
-    def _require_names(self, request: Request) -> None:
-        """Reject a list that could cost a load balancer its routes.
-
-        The list covers all datacenters, and an isolation has no end. So that a site with one host can serve itself
-        without its uplink, only its own datacenter counts once the usual doubt would be over.
-        """
-        catalog = self._facade.catalog
-        may_serve_itself = catalog.sync.is_long_isolated and catalog.has_user_services(catalog.datacenter)
-        require_members(request, catalog, catalog.datacenter if may_serve_itself else None)
+        return self._respond(request, NAMES_WATCHES, build(), is_lookup=False)
 
     @operation(
         Scope.SERVICE_READ,
@@ -164,8 +152,14 @@ class ServiceRoutes(Handlers):
         check_region(self._facade, query)
         return query
 
-    def _respond(self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built]) -> Steps[Response]:
-        """Block if requested, then return the cached response or build a new one."""
+    def _respond(
+        self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built], *, is_lookup: bool = True
+    ) -> Steps[Response]:
+        """Block if requested, then return the cached response or build a new one.
+
+        An empty lookup is an error for as long as the view is partial. The list of names is not a lookup: even if it is
+        empty, it is served once `isolation_grace` is over.
+        """
         query = request.query()
         catalog = self._facade.catalog
         wait_s = query.read("wait", parse_go_seconds, 0.0)
@@ -180,7 +174,7 @@ class ServiceRoutes(Handlers):
             body, next_token = yield from build_with_backoff(
                 request, self._backoff, watches, version, wait_s if index else 0.0, steps
             )
-            if body.rstrip() == b"[]":
+            if is_lookup and body.rstrip() == b"[]":
                 require_contact(request, catalog)
                 require_members(request, catalog)
             headers = [

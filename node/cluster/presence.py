@@ -64,6 +64,7 @@ class Presence:
         self._dialer = dialer
         self._peer_feed = peer_feed
         self._completeness = peer_feed.completeness
+        self._members = peer_feed.members
         self._refusals = refusals
         self._was_ready = False
         self._leave_ended = trio.Event()
@@ -147,7 +148,7 @@ class Presence:
     def start_catalog_sync(self) -> None:
         """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""
         is_out = self.away_reason or self.seeds.is_paused
-        expects_cluster = self.choose_seeds() or self.discovery or self._has_former_peers
+        expects_cluster = self.choose_seeds() or self.discovery or self._members.has_former_peers
         self.seeds.rejections.ignored = self._harmless_refusals()
         if expects_cluster and not is_out and not self._completeness.is_restored:
             self._start_joining(is_provisional=bool(self.choose_seeds()))
@@ -155,7 +156,7 @@ class Presence:
 
     def _harmless_refusals(self) -> frozenset[Refusal]:
         """Return the rejections that do not keep this node from being a cluster, because it has been in one before."""
-        is_lone_founder = self._state.is_founder and not self._has_former_peers
+        is_lone_founder = self._state.is_founder and not self._members.has_former_peers
         if self._completeness.is_restored or is_lone_founder:
             return IN_CLEAR | {Refusal.LEFT}
         # If all members have left, one of them must be able to return first.
@@ -214,11 +215,6 @@ class Presence:
         if announced_s := self._engine.local.record.stop_grace_s:
             _log.info("announced a restart: members expect this node back within %d s", announced_s)
 
-    @property
-    def _has_former_peers(self) -> bool:
-        """Whether members may still be running. The address book also has those that failed long ago."""
-        return self.knows_anybody and self._state.left_behind != []
-
     def _live_addresses(self) -> frozenset[Address]:
         own_id = self._membership.own_id
         return frozenset(member.address for member in self._membership if member.is_live and member.id != own_id)
@@ -241,7 +237,7 @@ class Presence:
 
     def _on_only_own_seeds(self) -> None:
         if not (self.discovery and self.discovery.is_searching):
-            self._peer_feed.stop_joining(seeks_former_members=self._has_former_peers)
+            self._peer_feed.stop_joining(seeks_former_members=self._members.has_former_peers)
 
     def _on_nobody_discovered(self) -> None:
         if not self.seeds.seeds or self.seeds.is_first:

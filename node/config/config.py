@@ -181,6 +181,7 @@ class Given(TypedDict, total=False):
     restart_grace: str | float | None
     host_timeout: str | float | None
     link_timeout: str | float | None
+    isolation_grace: str | float | None
     stop_grace: str | float
 
 
@@ -400,6 +401,11 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "members.",
         "the host timeout")] = None
     """Seconds. None treats a broken link like a dead host."""
+    isolation_grace: Annotated[float | None, Setting(Kind.GRACE,
+        "How long a node that is alone for no known reason fails lists of services, so that a load balancer keeps its "
+        "routes. It gets no new ones during that time. 0 fails over at once.",
+        "45s; 225s with --profile wan", is_long=True)] = None
+    """Seconds. None selects the profile's default."""
     stop_grace: Annotated[float, Setting(Kind.GRACE,
         "On SIGTERM, announce that this node will be back within this time, up to 10m. Until then, members keep it "
         "alive and list its services. It is at least --restart-grace; 0 announces nothing.")] = 10.0

@@ -366,8 +366,9 @@ def _read_grace(setting: Setting, value: float | str) -> float:
         seconds = parse_duration(value.strip()) if isinstance(value, str) else value
     except ValueError:
         raise ValueError(f"{quote_value(value)} is not {setting.kind.value}") from None
-    if not 0 <= seconds <= GRACE_MAX_S:
-        raise ValueError(f"{quote_value(value)} is not between 0s and {show_value(setting.kind, GRACE_MAX_S)}")
+    longest_s = DURATION_MAX_S if setting.is_long else GRACE_MAX_S
+    if not 0 <= seconds <= longest_s:
+        raise ValueError(f"{quote_value(value)} is not between 0s and {show_value(setting.kind, longest_s)}")
     return float(seconds)
 
 

@@ -76,7 +76,7 @@ GROUPS = {
     "Stop and restart": ("leave", "rejoin", "stay_out", "reap", "stop_grace", "ephemeral"),
     "Tune failure detection": (
         "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
-        "watch_connections", "restart_grace", "host_timeout", "link_timeout",
+        "watch_connections", "restart_grace", "host_timeout", "link_timeout", "isolation_grace",
     ),
 }  # fmt: skip
 """The sections of --help, with the key prefixes of their settings."""
@@ -135,6 +135,8 @@ class Setting:
     """Whether a reload applies a new value."""
     has_several_addresses: bool = False
     """Whether a listener takes a list. Unlike with the kinds in `MANY`, a repeated flag replaces the earlier one."""
+    is_long: bool = False
+    """Whether a grace period may be as long as any other duration. Those of the failure detector may not."""
     key: str = ""
     """The field's name, which is also the TOML key. It is filled in automatically."""
 

@@ -63,11 +63,19 @@ class ClockReading(msgspec.Struct, frozen=True):
     uptime_s: float
     gaps: tuple[tuple[int, int], ...] | None = None
     """The periods that the list does not cover (`node.view.gaps`). None if 0.6.0 or older wrote the reading."""
+    doubted_since: float | None = None
+    """When the doubt about the SILENT members began. With None, the next run begins it."""
 
     @classmethod
-    def take(cls, at: float, gaps: Iterable[tuple[int, int]] = ()) -> Self:
+    def take(cls, at: float, gaps: Iterable[tuple[int, int]] = (), doubted_since: float | None = None) -> Self:
         """Read the machine's clocks."""
-        return cls(at, wall_time(), boot_id(), current_host().uptime_s(), tuple(gaps))
+        return cls(at, wall_time(), boot_id(), current_host().uptime_s(), tuple(gaps), doubted_since)
+
+    def earlier_by(self, seconds: float) -> Self:
+        """Return the reading of an earlier moment."""
+        return msgspec.structs.replace(
+            self, at=self.at - seconds, unix_time=self.unix_time - seconds, uptime_s=self.uptime_s - seconds
+        )
 
     def is_from_this_boot(self) -> bool:
         """Return whether the machine's uptime can measure the age of the reading."""

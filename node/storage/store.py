@@ -34,7 +34,7 @@ TRIM_EVERY = 1_024
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
     "inheritance", "member_clock", "address", "founder", "left_behind", "loss_marks", "datacenter",
-    "datacenter_peers", "multi_site",
+    "datacenter_peers", "multi_site", "alone_since",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
@@ -247,6 +247,10 @@ class Store(Database):
     def load_left_behind(self) -> list[MemberId] | None:
         """Read the peers that this node had when it last left, or None if they are unknown."""
         return self._load_json("left_behind", list[MemberId])
+
+    def load_alone_since(self) -> ClockReading | None:
+        """Read when this node found itself alone for no known reason, if it has had no contact since."""
+        return self._load_json("alone_since", ClockReading)
 
     def load_loss_marks(self) -> list[tuple[bytes, bytes, float]]:
         """Read the key, value and Unix time of each of this node's facts about lost services."""

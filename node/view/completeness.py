@@ -24,21 +24,16 @@ would let one host's trouble stop the updates of every load balancer.
 
 import logging
 from collections.abc import Callable
-from math import inf
 from typing import Final
 
 import trio
 
 from shoal.node.transport.driver import Driver
-from shoal.node.view.datacenters import Trust, datacenter_of
-from shoal.node.view.entry import ListEntry
+from shoal.node.view.datacenters import Trust
 from shoal.node.view.fact_count import Doubt
+from shoal.node.view.list_guard import ListGuard
 from shoal.node.view.member_list import MemberList
-from shoal.protocol.swim.peer_table import (
-    SILENT,
-    FirstSync,
-    View,
-)
+from shoal.protocol.swim.peer_table import FirstSync, View
 from shoal.protocol.ulid import MemberId, format_ulid
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
@@ -63,8 +58,9 @@ class CatalogUnavailable(TimeoutError):
 class Completeness:
     """The node's `View`. It is complete until its `PeerFeed` starts."""
 
-    def __init__(self, driver: Driver, members: MemberList, on_change: OnChange) -> None:
+    def __init__(self, driver: Driver, members: MemberList, list_guard: ListGuard, on_change: OnChange) -> None:
         self.view = View.COMPLETE
+        self.list_guard = list_guard
         self._driver = driver
         self._context = driver.engine.context
         self._membership = driver.engine.membership
@@ -75,9 +71,6 @@ class Completeness:
         self._reported = self._summarize(Doubt.NONE)
         self._reported_trust = self._trust
         self._changed = trio.Event()
-        self._out_of_touch_until = -inf
-        """The past or future end of the latest period in which this node was *out of touch*: starting, doubting a large
-        loss, or missing all its peers after a restart. It is infinite while that end is not known."""
 
     @property
     def is_readable(self) -> bool:
@@ -109,71 +102,11 @@ class Completeness:
         """Like `is_partial`, for one datacenter."""
         return not self.is_readable or bool(self.cut_off_reason_in(datacenter))
 
-    def may_lack_members(self, datacenter: str | None = None) -> bool:
-        """Return whether this node may lack or misjudge whole members of a datacenter, or by default of any."""
-        if not self.is_readable:
-            return True
-        is_partial = self.is_partial if datacenter is None else self.is_partial_in(datacenter)
-        if is_partial and (self.view is View.ISOLATED or not self._has_found_cluster):
-            return True
-        # These members count even if the view is complete.
-        members = [entry.member for entry in self._missing_since_start()]
-        if is_partial:
-            doubted = [self._members.known(id) for id in self._doubted_as_a_whole()]
-            if None in doubted:  # it was reaped, so it may have been in any datacenter
-                return True
-            members += filter(None, doubted)
-        if datacenter is None:
-            return bool(members)
-        return any(datacenter_of(member).lower() == datacenter.lower() for member in members)
-
-    @property
-    def is_long_isolated(self) -> bool:
-        """Whether this node is still isolated at the time when it would otherwise have believed a large loss."""
-        return self.is_isolated and self._peers.is_doubt_overdue(self._driver.now)
-
-    @property
-    def _has_found_cluster(self) -> bool:
-        """False while this node is joining, or is *provisional*: its peers may all be newcomers like itself."""
-        return self._peers.first_sync is not FirstSync.JOINING and not self._peers.is_provisional
-
-    def _doubted_as_a_whole(self) -> list[MemberId]:
-        """Return the peers of a large loss, and those whose facts have not arrived since this node was out of touch.
-
-        A wait that began later is left out. This node was in contact with the cluster then, so the peer's facts are
-        probably late on other nodes too.
-        """
-        lost = self._peers.ids(SILENT) if self._peers.doubts_loss else []
-        awaited = self._peers.awaited_by(self._out_of_touch_until)
-        # A full catalog drops facts, so no sync would end the wait for a live member.
-        if self._membership.facts.is_full:
-            awaited = [id for id in awaited if not self._membership.is_live(id)]
-        return lost + awaited
-
-    def _missing_since_start(self) -> list[ListEntry]:
-        """Return the remembered members whose silence a restarted node still doubts, if it has no live peer.
-
-        Suppose that A and B are the whole cluster, and A restarts and gets no response from B. One silent peer is not a
-        large loss, so A's view becomes complete. But A never saw B fail, and has lost B's services in the restart. A
-        therefore doubts B's failure for as long as it would doubt a large loss, counted from the restart.
-        """
-        if self._membership.live_count > 1:
-            return []
-        doubted_after = self._driver.now - self._peers.doubt_s
-        failed = filter(None, map(self._members.get, self._members.missed(with_awaited=False)))
-        unexplained = (entry for entry in failed if not (entry.has_verdict or entry.member.record.stop_grace_s))
-        return [entry for entry in unexplained if entry.since > doubted_after]
-
-    def _track_contact(self) -> None:
-        """Record until when this node is out of touch. The peers that return by then count until their facts arrive."""
-        peers = self._peers
-        is_starting = peers.first_sync is not FirstSync.DONE or peers.is_provisional
-        if is_starting or peers.doubts_loss:
-            self._out_of_touch_until = inf
-        elif missing := self._missing_since_start():
-            self._out_of_touch_until = max(entry.since for entry in missing) + peers.doubt_s
-        else:
-            self._out_of_touch_until = min(self._out_of_touch_until, self._driver.now)
+    def unlistable_reason(self, datacenter: str | None = None) -> str:
+        """Return why a list of a datacenter's services, or by default of all, is an error; empty if it is not."""
+        if self.unreadable_reason or not self.list_guard.fails(datacenter):
+            return self.unreadable_reason
+        return self.cut_off_reason or _CUT_OFF[View.PARTIAL]
 
     @property
     def _trust(self) -> Trust:
@@ -216,11 +149,13 @@ class Completeness:
         """Check that a write of one of the cluster's records can reach the cluster, now or after a reconnection.
 
         Raises:
-            CatalogUnavailable: this node has left or was revoked.
+            CatalogUnavailable: this node has left other members, or was revoked.
         """
         if self.is_stopping:
             raise CatalogUnavailable(f"{STOPPING}: send the request to another member")
-        if self._context.standing.has_left:
+        # A node that left nobody behind is all that remains of its cluster.
+        is_revoked = self._membership.revocations.is_revoked(self._context.own_id)
+        if self._context.standing.has_left and (is_revoked or self._members.has_former_peers):
             raise CatalogUnavailable(
                 "this node has left its cluster or was revoked, so no member would receive the change: "
                 "send the request to a member, or rejoin first"
@@ -237,10 +172,8 @@ class Completeness:
             CatalogUnavailable: this node has left, or may have missed the record.
         """
         self.require_membership()
-        reason = self.unreadable_reason
+        reason = self.unlistable_reason(datacenter)
         reason = reason or (self.cut_off_reason if datacenter is None else self.cut_off_reason_in(datacenter))
-        if not reason and self.may_lack_members(datacenter):
-            reason = _CUT_OFF[View.PARTIAL]
         if reason:
             raise CatalogUnavailable(
                 f"{reason}, so {subject} may exist without its knowledge: "
@@ -259,7 +192,7 @@ class Completeness:
 
     def missing(self) -> list[MemberId]:
         """Return the peers in doubt. Those of a large loss may have been reaped."""
-        return self._peers.ids(*self._peers.doubted_states)
+        return self._peers.doubted()
 
     def find_missing(self, text: str) -> MemberId | None:
         """Find a peer in doubt by name, "name.region" or ID."""
@@ -312,7 +245,7 @@ class Completeness:
         before = self.view
         self.view = view
         self._trusted_datacenters = trusted_datacenters
-        self._track_contact()
+        self.list_guard.update(view)
         summary = self._summarize(doubt)
         if summary == self._reported:
             return False
@@ -325,7 +258,7 @@ class Completeness:
 
     def _summarize(self, doubt: Doubt) -> tuple[object, ...]:
         peers = self._peers
-        doubts = (peers.doubted_count, doubt, self._trusted_datacenters)
+        doubts = (peers.doubted_count, doubt, self._trusted_datacenters, self.list_guard.is_failing)
         return self.view, peers.first_sync, peers.is_provisional, doubts, self.is_stopping
 
     def _report_change(self) -> None:

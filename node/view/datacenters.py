@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import AWAITED, GONE, PRESENT, SILENT, FirstSync, PeerTable, View
+from shoal.protocol.swim.peer_table import AWAITED, GONE, PRESENT, SILENT, PeerTable, View
 from shoal.protocol.ulid import MemberId
 
 
@@ -49,19 +49,15 @@ class PeerDatacenters:
 
     def awaits_only_others(self, local: Member | None) -> bool:
         """Return whether some peers are awaited, and all of them are known to be in other datacenters."""
-        if local is None or not self._knows_cluster:
+        if local is None or not self._peers.knows_cluster:
             return False
         awaited = set(map(self._names.get, self._peers.ids(AWAITED)))
         return bool(awaited) and awaited.isdisjoint((None, datacenter_of(local).lower()))
 
-    @property
-    def _knows_cluster(self) -> bool:
-        return self._peers.first_sync is not FirstSync.JOINING and not self._peers.is_provisional
-
     def trusted(self, now: float, view: View, local: Member | None) -> frozenset[str]:
         """Return the datacenters of a partial view that have a live member, and none in doubt."""
         peers = self._peers
-        if view not in (View.PARTIAL, View.ISOLATED) or not self._knows_cluster or local is None:
+        if view not in (View.PARTIAL, View.ISOLATED) or not peers.knows_cluster or local is None:
             return frozenset()
         # A restarted node serves reads early if it awaits only silent members of other datacenters. Those members may
         # have newer external nodes of this datacenter, so no empty result is trusted until the usual wait is over.

@@ -139,6 +139,12 @@ class MemberList:
         """Whether any member is known only from an earlier run."""
         return bool(self._remembered)
 
+    @property
+    def has_former_peers(self) -> bool:
+        """Whether members may still be running. The address book also has those that failed long ago."""
+        knows_anybody = self._membership.live_count > 1 or len(self._context.book) > 0
+        return knows_anybody and self._state.left_behind != []
+
     def missed(self, *, with_awaited: bool = True) -> set[MemberId]:
         """Return the remembered members that have failed, and optionally those that may yet respond."""
         statuses = (Status.FAILED, Status.ALIVE, Status.SUSPECT) if with_awaited else (Status.FAILED,)
@@ -183,6 +189,9 @@ class MemberList:
         down_s = 0.0 if clock is None else clock.age_s()
         # Stored times are on the previous run's clock. Subtracting this offset moves them to the current one.
         offset_s = stopped_at + down_s - now
+        # After a reboot, only the wall clock can measure the downtime. It may be wrong, so this downtime counts neither
+        # toward reaping a member nor toward the end of a doubt.
+        uncounted_s = 0.0 if clock is None or clock.is_from_this_boot() else down_s
         self._expire_at = now
 
         is_member = not (self._state.left or self._context.standing.has_left)
@@ -192,10 +201,7 @@ class MemberList:
             if row is None or entry is None or entry.member.id != id:
                 _log.warning("the stored history of member %s is damaged and was discarded", format_ulid(id))
             else:
-                if clock is not None and not clock.is_from_this_boot():
-                    # After a reboot, only the wall clock can measure the downtime. It may be wrong, so this downtime
-                    # does not count toward reaping a member.
-                    entry.member.gone_at += down_s
+                entry.member.gone_at += uncounted_s
                 state = row.state or GONE
                 if is_member and self._is_current(entry, state):
                     states[id] = state
@@ -205,7 +211,8 @@ class MemberList:
         self._expect([id for id, state in states.items() if state is not GONE or not self._past[id].is_gone])
         self.is_restored = is_member and clock is not None
         if self.is_restored and clock is not None:
-            self._peers.start(now, states, FirstSync.RESTARTED)
+            doubted_since = None if clock.doubted_since is None else clock.doubted_since - offset_s + uncounted_s
+            self._peers.start(now, states, FirstSync.RESTARTED, doubted_since)
             # An older release stores no gaps, so assume that this node may not know the members created before it.
             before_creation = Gap(0, ulid_time_ms(self._context.own_id))
             self.gaps.restore([before_creation] if clock.gaps is None else clock.gaps, int(clock.unix_time * 1_000))
@@ -309,7 +316,8 @@ class MemberList:
         self._unsaved = set()
         if rows or self._saved:
             is_member = self._saved or not self._driver.engine.standing.has_left  # a stored clock marks a former member
-            self._state.put_members(ClockReading.take(self._driver.now, self.gaps) if is_member else None, rows)
+            clock = ClockReading.take(self._driver.now, self.gaps, self._peers.doubt_to_store)
+            self._state.put_members(clock if is_member else None, rows)
 
     # --- inputs ---------------------------------------------------------------------------------
 

@@ -80,7 +80,7 @@ class PeerFeed:
         self._context = driver.engine.context
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
-        self._members = members
+        self.members = members
         self._counts = FactCounts(driver)
         self.witnesses = Witnesses(driver, members, self._counts)
         self._datacenters = PeerDatacenters(self._peers)
@@ -102,7 +102,7 @@ class PeerFeed:
         """Change what the node expects: it is about to join a cluster, or is alone by design."""
         self._peers.start(self._driver.now, {}, first_sync)
         self._peers.is_provisional = is_provisional
-        self._members.gaps.start_over()
+        self.members.gaps.start_over()
         self._on_members_changed(MembersChanged(None))
 
     def establish(self) -> None:
@@ -112,13 +112,15 @@ class PeerFeed:
         rejects (`node.cluster.founding`).
         """
         self._peers.is_provisional = False
-        self._members.store([member.id for member in self._membership if member.id != self._context.own_id])
+        self.members.store([member.id for member in self._membership if member.id != self._context.own_id])
         self._update()
 
     def stop_joining(self, *, seeks_former_members: bool) -> None:
         """Stop expecting a cluster, because no seed leads to one. Former members get as long as in a large loss."""
-        wait_s = self._peers.doubt_s if seeks_former_members else 0.0
-        self._peers.stop_joining_at(self._driver.now + wait_s)
+        now = self._driver.now
+        alone_since = self.completeness.list_guard.alone_since  # it may be from an earlier run
+        sought_until = (now if alone_since is None else alone_since) + self._peers.doubt_s
+        self._peers.stop_joining_at(sought_until if seeks_former_members else now)
         self._update()
 
     def handle_exit(self) -> None:
@@ -128,7 +130,7 @@ class PeerFeed:
     def dismiss(self, id: MemberId) -> None:
         """Stop missing a member, because it is known to be gone."""
         self._peers.apply(self._driver.now, Input.ENDED, [id])
-        self._datacenters.update(id, self._members.known(id))
+        self._datacenters.update(id, self.members.known(id))
         self._update()
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
@@ -211,17 +213,17 @@ class PeerFeed:
         return not has_excuse
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
-        ids = self._members.follow(effect.ids)
+        ids = self.members.follow(effect.ids)
         for id in ids:
             member = self._membership.get(id)
             if (input := self._classify(id, member)) is not None:
                 self._peers.apply(self._driver.now, input, [id])
             is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
             self._peers.set_suspected(id, is_suspected=is_suspected)
-            self._datacenters.update(id, self._members.known(id))
+            self._datacenters.update(id, self.members.known(id))
         self.witnesses.handle_members_changed(ids)
         self._update()
-        self._members.store(ids)
+        self.members.store(ids)
         self._arm()
 
     def _classify(self, id: MemberId, member: Member | None) -> Input | None:
@@ -233,7 +235,7 @@ class PeerFeed:
             is_stopping = bool(member.record.stop_grace_s)  # its last changes are in flight
             is_outdated = self._coverage(member) is Coverage.OUTDATED
             return Input.APPEARED if is_outdated and not is_stopping else None
-        if member is None and self._members.is_remembered(id):
+        if member is None and self.members.is_remembered(id):
             return None
         has_left = member is not None and member.serf_status is Status.LEFT
         # Reaping does not explain a peer's silence, so the peer stays part of the loss even when it is no longer
@@ -253,7 +255,7 @@ class PeerFeed:
         # A member that this node has known before is returning, and does not send its unchanged facts again.
         contact = self._context.book.get(member.id)
         had_failed = contact is not None and contact.member_s > 0
-        was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
+        was_listed = member.first_seen < member.record_at or self.members.is_from_earlier_run(member.id)
         return (had_failed or was_listed) and state.is_behind
 
     # --- syncs ----------------------------------------------------------------------------------
@@ -289,7 +291,7 @@ class PeerFeed:
             self._peers.share_doubt(now, failed)
         delivered = [member.id for member in self._listed(ARRIVING, AWAITED) if self._has_delivered(source, member)]
         self._peers.handle_synced(now, delivered)
-        self._members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
+        self.members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
         self.witnesses.handle_synced(source)
         self._drop_unheard(source)
         self._update()
@@ -347,15 +349,15 @@ class PeerFeed:
                 with self._timer:
                     await trio.sleep_forever()
         finally:
-            self._members.flush()
+            self.members.flush()
 
     def advance(self) -> None:
         """Do what is due."""
         now = self._driver.now
-        overdue = self._members.fail_overdue()
+        overdue = self.members.fail_overdue()
         self._peers.apply(now, Input.ENDED, [member.id for member in overdue if member.record.stop_grace_s])
         self._peers.handle_silence(now, [member.id for member in overdue if not member.record.stop_grace_s])
-        self._members.advance()
+        self.members.advance()
         if now >= self._counts.next_deadline:
             self._counts.publish_count()
         if now >= self.witnesses.next_deadline:
@@ -366,9 +368,9 @@ class PeerFeed:
         now = self._driver.now
         self._peers.handle_contact(self._context.answered_at)
         believed = self._peers.advance(now)
-        self._members.store(believed)
+        self.members.store(believed)
         for id in believed:
-            self._datacenters.update(id, self._members.known(id))
+            self._datacenters.update(id, self.members.known(id))
         local = self._membership.get(self._context.own_id)
         # A starting node holds reads until it has synced. If the link to the other datacenters (the *uplink*) is down,
         # that wait would only delay the lookups of local services.
@@ -388,7 +390,7 @@ class PeerFeed:
     def _publish_doubt(self) -> None:
         if self._counts.publish_doubt(self._doubt):
             # A peer is stored as SILENT only while its loss is doubted, and the first verdicts may have come earlier.
-            self._members.store(self._peers.ids(SILENT))
+            self.members.store(self._peers.ids(SILENT))
 
     @property
     def _doubt(self) -> Doubt:
@@ -412,8 +414,8 @@ class PeerFeed:
         return not all(map(self._membership.is_live, self.completeness.missing())) or self._lists_older_release()
 
     def _arm(self) -> None:
-        view_deadline = self._peers.next_deadline(self._driver.now)
-        deadlines = (self._members.next_deadline, self._counts.next_deadline, self.witnesses.next_deadline)
+        view_deadline = min(self._peers.next_deadline(self._driver.now), self.completeness.list_guard.next_deadline)
+        deadlines = (self.members.next_deadline, self._counts.next_deadline, self.witnesses.next_deadline)
         self._timer.deadline = min(view_deadline, *deadlines)
 
 

@@ -170,6 +170,11 @@ class PeerTable:
         return sum(len(self._ids[state]) for state in states)
 
     @property
+    def knows_cluster(self) -> bool:
+        """False while this node is joining, or is provisional."""
+        return self.first_sync is not FirstSync.JOINING and not self.is_provisional
+
+    @property
     def doubts_loss(self) -> bool:
         """Whether a large loss is in doubt."""
         return self._loss.doubted_since is not None
@@ -179,14 +184,15 @@ class PeerTable:
         """Whether no member responds. The view is ISOLATED only once the slow verdicts on all of them are in."""
         return self._loss.cut_off_at is not None
 
-    def is_doubt_overdue(self, now: float) -> bool:
-        """Return whether a large loss has outlasted its doubt, which happens only while this node is cut off."""
-        return now >= self._believe_at
-
     @property
     def doubts_own_loss(self) -> bool:
         """Whether a large loss that this node has found for itself is in doubt."""
         return self.doubts_loss and not self._loss.is_inherited
+
+    @property
+    def doubt_to_store(self) -> float | None:
+        """When the doubt began that the next run should continue. That of a node that is cut off has yet to begin."""
+        return self._loss.doubted_since if self.doubts_own_loss and not self.is_cut_off else None
 
     def state_to_store(self, id: MemberId) -> PeerState:
         """Return the state with which the next run should begin."""
@@ -200,6 +206,10 @@ class PeerTable:
         """The states whose peers keep the view from being complete."""
         return (AWAITED, SILENT) if self.doubts_loss else (AWAITED,)
 
+    def doubted(self) -> list[MemberId]:
+        """Return the peers in doubt."""
+        return self.ids(*self.doubted_states)
+
     @property
     def doubted_count(self) -> int:
         """The number of peers in doubt."""
@@ -209,10 +219,6 @@ class PeerTable:
     def awaited_since(self) -> float:
         """When the longest current wait for a peer's facts began."""
         return next(iter(self._awaited_at.values()), inf)
-
-    def awaited_by(self, at: float) -> list[MemberId]:
-        """Return the AWAITED peers whose wait began no later than some time."""
-        return [id for id, since in self._awaited_at.items() if since <= at]
 
     def lookup_wait_s(self, now: float) -> float:
         """Return for how much longer a lookup may wait for a peer's facts, rather than fail."""
@@ -257,8 +263,14 @@ class PeerTable:
 
     # --- starting -------------------------------------------------------------------------------
 
-    def start(self, now: float, stored: Mapping[MemberId, PeerState], first_sync: FirstSync) -> None:
-        """Start over with the stored states. A node that joins or stays alone has none."""
+    def start(
+        self,
+        now: float,
+        stored: Mapping[MemberId, PeerState],
+        first_sync: FirstSync,
+        doubted_since: float | None = None,
+    ) -> None:
+        """Start over with the stored states and `doubt_to_store`. A node that joins or stays alone has neither."""
         for ids in (*self._ids.values(), self._suspects):
             ids.clear()
         self._awaited_at.clear()
@@ -272,7 +284,7 @@ class PeerTable:
         self._newcomers.clear()
         self.apply(now, Input.LOST, (id for id, state in stored.items() if state is SILENT))
         if self._ids[SILENT]:  # it stopped during a doubt
-            self._loss.doubted_since = now
+            self._loss.doubted_since = now if doubted_since is None else min(now, doubted_since)
 
     def wait_for_load(self, now: float, until: float) -> None:
         """Keep holding reads, if they are still held, because facts are arriving in bulk."""

@@ -254,7 +254,7 @@ class _Reader:
 
 
 def _is_cut_off_alone(node: Node) -> bool:
-    return not node.is_partial and node.completeness.may_lack_members()
+    return not node.is_partial and bool(node.completeness.unlistable_reason())
 
 
 def _version(instance: EmbeddedInstance) -> Instance:

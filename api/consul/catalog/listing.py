@@ -67,7 +67,7 @@ class NotFound:
 
 
 class Covers(Enum):
-    """What a result is about. That decides when it is an error, even if it is not empty, on a node that is cut off."""
+    """What a result is about. That decides whether it is an error while lists fail, even if it is not empty."""
 
     ALL_SERVICES = auto()
     """Always, because a load balancer drops the route of each service that it omits or shows as critical."""
@@ -197,9 +197,10 @@ class Lister(Handlers):
         catalog = self._facade.catalog
         if content.is_guess:
             reject_guess(request, catalog)
-        if content.is_empty:
+        is_list = listing.covers is Covers.ALL_SERVICES
+        if content.is_empty and not is_list:
             require_contact(request, catalog, options.datacenter)
-        if content.is_empty or listing.covers is Covers.ALL_SERVICES:
+        if content.is_empty or is_list:
             require_members(request, catalog, options.datacenter)
 
     def _find_or_build(self, request: Request, listing: Listing, options: Options, index: int) -> Steps[Content]:
@@ -245,7 +246,9 @@ class Lister(Handlers):
         return content
 
     def _may_guess(self, listing: Listing, options: Options) -> bool:
-        return listing.covers is Covers.INSTANCES and self._facade.catalog.is_cut_off(options.datacenter)
+        if listing.covers is not Covers.INSTANCES:
+            return False
+        return bool(self._facade.catalog.sync.unlistable_reason(options.datacenter))
 
     def _is_guess(self, listing: Listing, options: Options) -> Steps[bool]:
         """Return whether a result has only instances on failed members, and some of those failures are in doubt."""

@@ -16,7 +16,7 @@ from shoal.api.facade.failover import Selection
 from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import Instance, limit_repeats
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import reject_guess, require_certainty, require_members, require_sync
+from shoal.api.http.blocking import require_certainty, require_members, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
@@ -86,8 +86,7 @@ class QueryRoutes(Handlers):
             require_certainty(request, self._facade.catalog, selection.cut_off_reason)
             failover = self._facade.failover
             for datacenter in (origin, *failover.configured) if failover.configured else (None,):
-                if self._facade.catalog.sync.may_lack_members(datacenter):
-                    reject_guess(request, self._facade.catalog)
+                require_members(request, self._facade.catalog, datacenter)
         return selection
 
     def _ordered(self, request: Request, instances: list[Instance], near: str | None) -> Steps[list[Instance]]:

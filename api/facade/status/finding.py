@@ -62,7 +62,8 @@ ADVICE: Final[dict[str, str]] = {
     Kind.ISOLATED: "Check its network and firewall. If its peers are gone for good, `shoal force-leave` each of them.",
     Kind.NOT_JOINED: (
         "See `shoal logs` for details, and join through a live member with `shoal join ADDRESS`. "
-        "If a running member does not respond, open the gossip port for TCP and UDP."
+        "If a running member does not respond, open the gossip port for TCP and UDP. "
+        "If those hosts are gone for good, remove them from the seeds."
     ),
     Kind.SEEDS_SILENT: (
         "Start those hosts, or open the gossip port between them for TCP and UDP. "

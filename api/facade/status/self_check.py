@@ -115,7 +115,9 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
     elif node.is_isolated:
         yield _problem(Kind.ISOLATED, "isolated from the cluster, whose state is unknown", is_critical=True)
     elif node.unjoined_reason and not any(one.status is Status.FAILED for one in facade.members.all()):
-        yield _problem(Kind.NOT_JOINED, node.unjoined_reason, is_critical=True)
+        is_on_its_own = node.membership.live_count <= 1 and not node.completeness.unlistable_reason()
+        effect = "; it lists only its own services" if is_on_its_own else ""
+        yield _problem(Kind.NOT_JOINED, node.unjoined_reason + effect, is_critical=True)
     elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
     elif node.is_partial and not node.membership.facts.is_full:

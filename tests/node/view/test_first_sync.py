@@ -11,6 +11,7 @@ from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade
 from shoal.api.http import blocking
 from shoal.embedding.instance import list_instances
+from shoal.node.view.completeness import NOT_SYNCED
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.swim import peer_table
 from shoal.protocol.swim.effects import Dial
@@ -76,7 +77,7 @@ async def test_unsynced_node_fails_cluster_reads_and_serves_local_ones(start, sh
         for address, paths in ((a.consul, CONSUL_READS), (a.nomad, NOMAD_READS)):
             for path in paths:
                 response = await fetch(address, f"/v1/{path}")
-                assert (response.status, response.text) == (500, blocking.NO_LEADER), path
+                assert (response.status, response.text) == (500, f"{blocking.NO_LEADER}: {NOT_SYNCED}"), path
             for path in ("/v1/cluster/services", "/v1/cluster/services/web", "/readyz"):
                 assert (await fetch(address, path)).status == 503, path
             for path in ("/v1/agent/self", "/v1/agent/members", "/v1/cluster/members", "/livez"):

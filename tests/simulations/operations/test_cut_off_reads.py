@@ -1,4 +1,4 @@
-"""A node that may lack or misjudge whole members gives a load balancer an error, rather than a wrong result."""
+"""A node that has just been cut off gives a load balancer an error, rather than a wrong result."""
 
 import pytest
 import trio
@@ -100,9 +100,10 @@ async def test_isolated_node_fails_only_what_it_would_have_to_guess(cluster):
     proxy = await form(cluster, 3)
     assert await statuses(proxy, LISTS + OF_N1) == dict.fromkeys(LISTS + OF_N1, 200)  # which fills the caches
     cluster.links.split(proxy.name)
-    await trio.sleep(100)
+    await trio.sleep(40)
     assert await statuses(proxy, LISTS + OF_N1) == dict.fromkeys(LISTS + OF_N1, 500)
-    assert (await proxy.consul("/v1/catalog/services")).body == b"No cluster leader"
+    reply = await proxy.consul("/v1/catalog/services")
+    assert reply.body == b"No cluster leader: this node is isolated from its cluster"
     assert (await proxy.http("/v1/services")).status == 500
 
     served = (
@@ -113,6 +114,10 @@ async def test_isolated_node_fails_only_what_it_would_have_to_guess(cluster):
     for target in ("/v1/service/web", "/v1/cluster/services", "/v1/cluster/services/svc-n1"):
         assert (await proxy.http(target)).status == 200
     assert await proxy.dig("web.service.consul") == ("NOERROR", [proxy.address])
+
+    await trio.sleep(20)
+    empty = ("/v1/health/service/svc-n1?passing", "/v1/query/svc-n1/execute")
+    assert await statuses(proxy, LISTS + OF_N1) == dict.fromkeys(LISTS + OF_N1, 200) | dict.fromkeys(empty, 500)
 
 
 @simulated()
@@ -221,13 +226,13 @@ async def test_site_without_its_uplink_lists_its_own_services(cluster, restarts)
     assert proxy.node.is_partial
     assert "svc-n4" in (await proxy.consul("/v1/catalog/services")).json()
     assert (await proxy.consul("/v1/health/state/any")).status == 200
-    assert (await proxy.consul("/v1/catalog/services?dc=dc1")).status == 500
-    assert (await proxy.http("/v1/services")).status == 500
+    assert b"svc-n4" in (await proxy.http("/v1/services")).body, "it is not alone"
+    assert (await proxy.consul("/v1/health/service/unknown?dc=dc1")).status == 500
 
 
 @pytest.mark.parametrize("has_services", [False, True])
 @simulated(nodes=2)
-async def test_lone_host_of_a_site_lists_its_own_services_for_nomad_after_the_doubt(cluster, has_services):
+async def test_lone_host_of_a_site_lists_its_own_services_for_nomad_after_the_grace_period(cluster, has_services):
     proxy = cluster.create(datacenter="dc2")
     proxy.services = ["app"] if has_services else []
     await proxy.start(cluster.running)
@@ -235,23 +240,18 @@ async def test_lone_host_of_a_site_lists_its_own_services_for_nomad_after_the_do
     await trio.sleep(5)
     cluster.links.split(proxy.name)
     await cluster.until(lambda: proxy.node.is_partial)
+    assert (await proxy.consul("/v1/catalog/services")).status == 200
+    assert (await proxy.consul("/v1/catalog/services?dc=dc1")).status == 500
     assert (await proxy.http("/v1/services")).status == 500
     await trio.sleep(50)
-    assert (await proxy.http("/v1/services")).status == (200 if has_services else 500)
+    assert (await proxy.http("/v1/services")).status == 200
 
 
-@pytest.mark.parametrize("has_services", [False, True])
-@simulated(nodes=3)
-async def test_late_change_fails_a_list_only_if_it_is_empty(cluster, has_services):
-    n1, _, proxy = cluster.machines
-    for machine in () if has_services else cluster.machines:
-        for service in machine.services:
-            await machine.node.deregister(service)
-    await proxy.node.register("shoal", 4646)
-    await trio.sleep(10)
-    proxy.node.peer_feed._await_facts(n1.node.local.id)
+@pytest.mark.parametrize("size", [2, 3])
+@simulated()
+async def test_late_change_fails_no_list(cluster, size):
+    proxy = await form(cluster, size)
+    proxy.node.peer_feed._await_facts(cluster["n1"].node.local.id)
     assert proxy.node.is_partial
-    assert proxy.node.facade.catalog.is_cut_off("dc1") is not has_services
-    if has_services:
-        assert (await proxy.consul("/v1/catalog/services")).status == 200
-        assert (await proxy.http("/v1/services")).status == 200
+    assert not proxy.node.completeness.unlistable_reason()
+    assert await list_statuses(proxy) == {200}
