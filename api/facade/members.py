@@ -15,6 +15,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.name_index import suffixed_name
 from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
 from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
 
@@ -125,8 +126,17 @@ class Members:
 
     def is_awaited(self, text: str) -> bool:
         """Return whether a name or ID is that of a missing member that is not shown yet, or has been reaped."""
-        is_known = self._list.find(text) is not None or self._node.completeness.find_missing(text) is not None
+        is_known = self._list.find(text) is not None or self._node.missing_peers.find(text) is not None
         return is_known and self.find(text) is None
+
+    def datacenter_of(self, name: str) -> str | None:
+        """Return the datacenter of the listed or missing member that has exactly this name."""
+        if (listed := self.named(name)) is not None:
+            return listed.datacenter
+        missing = self._node.missing_peers.find(name)
+        if missing is None or name not in (missing.name, suffixed_name(missing)):
+            return None
+        return datacenter_of(missing)
 
     def namesakes(self, id: str) -> list[MemberView]:
         """Return up to `NAMESAKES_MAX` other listed members that have the same name as this one, live ones first."""

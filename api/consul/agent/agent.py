@@ -4,7 +4,7 @@ import logging
 from typing import Final
 
 from shoal.api.consul.agent.config import config_answer, debug_config_answer
-from shoal.api.consul.agent.member import find_by_wan_name, local_answer, members_answer
+from shoal.api.consul.agent.member import local_answer, members_answer, name_from_wan_name
 from shoal.api.consul.agent.stats import stats_answer
 from shoal.api.consul.answers import ConsulSelf, Members
 from shoal.api.consul.filters import MEMBER, read_filter
@@ -127,9 +127,8 @@ class AgentRoutes(Handlers):
         """Mark a member as left. Returns 200 even if the member is unknown, or is alive and refutes this."""
         query = request.query()
         name = path_parameter(node, request)
-        if query.first("wan") is not None or self._facade.members.named(node) is None:
-            found = find_by_wan_name(self._facade, node)
-            name = node if found is None else found.name
+        if query.first("wan") is not None or self._facade.members.datacenter_of(node) is None:
+            name = name_from_wan_name(self._facade, node) or node
         await self._facade.cluster.force_leave(name, _is_pruned(request, query))
         return empty_response()
 

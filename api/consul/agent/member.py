@@ -46,10 +46,15 @@ def local_answer(facade: Facade, uuid: str) -> ConsulMember:
     return _member_shape(local, uuid, facade.is_leaving, local.id == facade.members.overview().oldest_id)
 
 
-def find_by_wan_name(facade: Facade, text: str) -> MemberView | None:
-    """Find a member by `name.datacenter`. Both parts may contain dots."""
-    names = (text[:end] for end, letter in enumerate(text[:SHOWN_NAME_LENGTH_MAX]) if letter == ".")
-    return next((member for member in map(facade.members.named, names) if member and wan_name(member) == text), None)
+def name_from_wan_name(facade: Facade, text: str) -> str | None:
+    """Return the name of the listed or missing member that is `name.datacenter`. Both parts may contain dots."""
+    dots = (index for index, character in enumerate(text[:SHOWN_NAME_LENGTH_MAX]) if character == ".")
+    for dot in dots:
+        name, suffix = text[:dot], text[dot + 1 :]
+        datacenter = facade.members.datacenter_of(name)
+        if datacenter is not None and datacenter.lower() == suffix.lower():
+            return name
+    return None
 
 
 def wan_name(member: MemberView) -> str:
