@@ -38,7 +38,8 @@ def find_pointer(catalog: CatalogView, name: Labels, domain: Labels) -> Steps[by
         if target := encode_name((*named, node.datacenter, *domain)):
             if digits != holder.digits:
                 return b""
-            rank = (node.is_failed, holder.is_service, node.datacenter != catalog.datacenter)
+            is_remote = node.datacenter.lower() != catalog.datacenter.lower()
+            rank = (node.is_failed, holder.is_service, is_remote)
             if best is None or rank < best_rank:
                 best, best_rank = target, rank
         yield

@@ -29,6 +29,7 @@ from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.datacenter_names import distinct_datacenters
 from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import ORIGIN, Coordinate
 from shoal.protocol.swim.members.member import Member
@@ -105,9 +106,8 @@ class CatalogView:
     # --- nodes ----------------------------------------------------------------------------------
 
     def datacenters(self) -> tuple[str, ...]:
-        """Return all datacenters: this node's first, then the others by name."""
-        others = self._catalog.datacenters() - {self.datacenter}
-        return (self.datacenter, *sorted(others))
+        """Return all datacenters: this node's first, then the others by name. Each has one spelling."""
+        return tuple(distinct_datacenters(self._catalog.datacenters(), preferred=[self.datacenter]))
 
     def external_datacenters(self) -> set[str]:
         """Return the lowercase datacenters of the external nodes. Some may have no members left."""

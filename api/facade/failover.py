@@ -19,6 +19,7 @@ from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.datacenter_names import distinct_datacenters
 from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import SILENT
 
@@ -55,7 +56,7 @@ class Failover:
         """Return all datacenters, nearest first. Those that this run has yet to hear from come last."""
         listed = self.ranking.datacenters()
         missing = filter(None, map(self._node.member_list.known, self._catalog.sync.missing()))
-        return [*listed, *sorted(set(map(datacenter_of, missing)).difference(listed))]
+        return distinct_datacenters(map(datacenter_of, missing), preferred=listed)
 
     def select(self, candidates: Iterable[Instance], origin: str = "") -> Steps[Selection]:
         """Choose among the instances of all datacenters, keeping their order. Critical ones never count."""

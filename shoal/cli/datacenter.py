@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 import click
 
+from shoal.protocol.datacenter_names import distinct_datacenters
 from shoal.protocol.escape import escape
 
 HEADING = "DC"
@@ -30,4 +31,4 @@ def describe_unknown(wanted: str, known: Collection[str]) -> str:
     """Return a message if the filter names none of the known datacenters, and otherwise an empty string."""
     if not known or any(is_selected(datacenter, wanted) for datacenter in known):
         return ""
-    return escape(f"no datacenter is named {wanted!r}: the agent knows {', '.join(sorted(known))}")
+    return escape(f"no datacenter is named {wanted!r}: the agent knows {', '.join(distinct_datacenters(known))}")

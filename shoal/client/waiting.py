@@ -9,6 +9,7 @@ from shoal.api.native.answers import InstancesAnswer, MemberAnswer, MembersAnswe
 from shoal.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
 from shoal.client.exchange import HttpClient, segment
 from shoal.client.tolerant import read_tolerantly
+from shoal.protocol.datacenter_names import distinct_datacenters
 
 POLL_S = 0.25
 REQUEST_TIMEOUT_MIN_S = 1.0
@@ -59,7 +60,7 @@ def wait_until_ready(
             return {
                 "members": alive,
                 "instances": len(passing) or None,
-                "datacenters": sorted(set(passing) - {""}),
+                "datacenters": distinct_datacenters(filter(None, passing)),
                 "waited_s": round(time.monotonic() - started, 3),
             }
         remaining_s = deadline - time.monotonic()
@@ -114,7 +115,7 @@ def _require_instances(client: HttpClient, service: str, datacenter: str | None,
         return passing
     message = f"the service {service!r} has no passing instance{_where(datacenter)}"
     if datacenters:
-        message += f", only in {', '.join(sorted(set(datacenters)))}"
+        message += f", only in {', '.join(distinct_datacenters(datacenters))}"
     raise _NotReadyError(message)
 
 

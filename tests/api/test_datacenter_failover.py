@@ -18,7 +18,7 @@ from shoal.protocol.swim.effects import FactsMissing
 from tests.api.dns.client import Client
 from tests.api.http_client import fetch_consul
 from tests.api.memory_node import WEAK_TOKEN, identity, place
-from tests.node.cut_off import lose, regain
+from tests.node.cut_off import lose, regain, restart, wait
 
 pytestmark = pytest.mark.slow
 
@@ -331,3 +331,39 @@ async def test_explain_shows_the_equivalent_template(setting, nearest_count, dat
     assert (query["Template"]["Type"], query["Service"]["Service"]) == ("name_prefix_match", "Any")
     assert query["Service"]["Failover"] == {"NearestN": nearest_count, "Datacenters": datacenters}
     assert (await fetch_consul(sites.node, "GET", "/v1/query/db/explain?dc=nowhere")).status == 500
+
+
+@pytest.mark.parametrize("spellings", [("East", "east", "EAST"), ("east", "EAST", "East")])
+async def test_datacenter_is_listed_once_however_its_members_spell_it(spellings):
+    sites = Sites()
+    for number, datacenter in enumerate(("DC1", *spellings), 5):
+        sites.node.add_member(number, datacenter=datacenter)
+        sites.node.set_coordinate(number, place(0.01))
+    expected = ["dc1", "dc2", "dc3", "EAST"]
+    assert await sites.datacenters() == expected
+    stats = (await fetch_consul(sites.node, "GET", "/v1/agent/self")).json["Stats"]
+    assert stats["consul"]["known_datacenters"] == "4"
+    groups = (await fetch_consul(sites.node, "GET", "/v1/coordinate/datacenters")).json
+    nodes = {group["Datacenter"]: {one["Node"] for one in group["Coordinates"]} for group in groups}
+    assert sorted(nodes) == sorted(expected)
+    assert nodes["EAST"] == {"n6", "n7", "n8"}
+    assert "n5" in nodes["dc1"]
+
+
+async def test_datacenter_of_missing_members_is_listed_once():
+    sites = Sites()
+    for number, datacenter in enumerate(("DC1", "east", "East"), 5):
+        sites.node.add_member(number, datacenter=datacenter)
+    after = await restart(sites.node)
+    wait(after, 30)
+    listed = (await fetch_consul(after, "GET", "/v1/catalog/datacenters")).json
+    assert listed == ["dc1", "East", "dc2", "dc3"]
+
+
+async def test_reverse_lookup_prefers_this_datacenter_in_any_case():
+    sites = Sites()
+    sites.node.add_member(5, datacenter="DC1")
+    for number in (2, 5):
+        sites.add(f"vip{number}", "127.0.2.1", name=f"vip{number}", node=f"n{number}")
+    [target] = await sites.lookup("1.2.0.127.in-addr.arpa", "PTR")
+    assert target.lower() == "vip5.service.dc1.consul."

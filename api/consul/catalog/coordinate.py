@@ -23,6 +23,7 @@ from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response
 from shoal.api.openapi.parameters import BLOCKING, PRETTY, SEGMENT
 from shoal.node.runtime.scheduler import Steps, gather
+from shoal.protocol.datacenter_names import distinct_datacenters
 
 AREA: Final = "wan"
 """Consul's name for the gossip pool that connects datacenters."""
@@ -39,14 +40,18 @@ class CoordinateRoutes(Handlers):
     def _datacenters(self, request: Request, is_shown: bool) -> Steps[Response]:
         catalog = self._facade.catalog
         require_sync(request, catalog)
-        nodes: dict[str, list[CatalogNode]] = {name: [] for name in catalog.datacenters()} if is_shown else {}
+        nodes: dict[str, list[CatalogNode]] = {}
         for node in catalog.nodes() if is_shown else ():
             if node.coordinate is not None:
-                nodes.setdefault(node.datacenter, []).append(node)
+                nodes.setdefault(node.datacenter.lower(), []).append(node)
             yield
+        # External nodes can outlive the members of their datacenter.
+        spellings = (group[0].datacenter for group in nodes.values())
+        names = distinct_datacenters(spellings, preferred=catalog.datacenters()) if is_shown else []
+        groups = ((name, nodes.get(name.lower(), [])) for name in names)
         shapes = (
-            JsonObject.of(ConsulDatacenterPlaces, Datacenter=name, AreaID=AREA, Coordinates=_coordinates(held))
-            for name, held in nodes.items()
+            JsonObject.of(ConsulDatacenterPlaces, Datacenter=name, AreaID=AREA, Coordinates=_coordinates(group))
+            for name, group in groups
         )
         return (yield from write_response(JsonList(shapes), is_pretty(request.query())))
 

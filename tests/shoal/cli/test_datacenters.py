@@ -76,3 +76,13 @@ def test_the_totals_of_an_older_agent_are_not_shown_as_one_datacenters(agent, ru
     agent.answer(SERVICES, {"index": 1, "services": [service("db", 1)]})
     result = run("services", "--datacenter", "dc2")
     assert (result.exit_code, result.stdout) == (1, "")
+
+
+def test_a_datacenter_with_two_spellings_is_named_once(agent, run):
+    spellings = ((ID_1, "n1", "east"), (ID_2, "n2", "East"))
+    agent.answer("GET /v1/cluster/members", listing(*(member(id, name, datacenter=dc) for id, name, dc in spellings)))
+    instances = [instance(id, name, "passing", datacenter=dc) for id, name, dc in spellings]
+    agent.answer(f"{SERVICES}/db", {"index": 1, "service": "db", "instances": instances})
+    assert json.loads(run("wait", "--service", "db", "--json").stdout)["datacenters"] == ["East"]
+    for command in ("members", "wait --service db --timeout 0"):
+        assert run(*command.split(), "--datacenter", "west").stderr.lower().count("east") == 1
