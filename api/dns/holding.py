@@ -27,10 +27,10 @@ class HoldingResponder(Responder):
     async def _answer(self, query: DnsQuery) -> Answer:
         if self._is_held(query):
             with trio.move_on_at(self._hold_until):
-                await self._catalog.sync.wait_readable()
+                await self._catalog.completeness.wait_readable()
         return await super()._answer(query)
 
     def _is_held(self, query: DnsQuery) -> bool:
-        if self._catalog.sync.is_readable or trio.current_time() >= self._hold_until:
+        if self._catalog.completeness.is_readable or trio.current_time() >= self._hold_until:
             return False
         return bool(query.question and self._zone.domain_of(decode_name(query.name)))

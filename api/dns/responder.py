@@ -93,17 +93,17 @@ class Responder:
         answer = await self._read(query)
         if not self._should_wait(query, answer):
             return answer
-        with trio.move_on_after(self._catalog.sync.lookup_wait_s):
-            await self._catalog.sync.wait_for_returned_peers()
+        with trio.move_on_after(self._catalog.completeness.lookup_wait_s):
+            await self._catalog.completeness.wait_for_returned_peers()
         return await self._read(query)
 
     def _should_wait(self, query: DnsQuery, answer: Answer) -> bool:
         """Return whether facts that are about to arrive may replace an error. Reverse names have recursors."""
         if answer.rcode != Rcode.SERVFAIL:
             return False
-        sync = self._catalog.sync
+        completeness = self._catalog.completeness
         is_reverse = self._zone.domain_of(decode_name(query.name)) in REVERSE_ZONES
-        return sync.is_readable and sync.lookup_wait_s > 0 and not is_reverse
+        return completeness.is_readable and completeness.lookup_wait_s > 0 and not is_reverse
 
     async def _read(self, query: DnsQuery) -> Answer:
         known = self._answer_now(query)
@@ -113,7 +113,7 @@ class Responder:
     def _answer_now(self, query: DnsQuery) -> Answer | None:
         if error := _check(query):
             return Answer(error)
-        is_readable = self._catalog.sync.is_readable
+        is_readable = self._catalog.completeness.is_readable
         if is_readable and (answer := self._cached(query)) is not None:
             return answer
         if not self._zone.domain_of(decode_name(query.name)):

@@ -21,7 +21,7 @@ from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.failover import FAILOVER_WATCHES
-from shoal.api.facade.lookup import Lookup, cut_off_reason, filter_offers, find
+from shoal.api.facade.lookup import Lookup, filter_offers, find, partial_reason
 from shoal.api.facade.service_health import HealthFilter, Instance
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
@@ -138,16 +138,16 @@ class Zone:
 
     def _may_be_missing(self, name: Labels) -> bool:
         """Return whether a name that was not found may belong to a member that this node is missing."""
-        if not self._catalog.sync.cut_off_reason:
+        if not self._catalog.completeness.is_partial:
             return False
         readings = [one for one in self._readings(name) if isinstance(one, ServiceName | NodeName)]
         # Without a reading, it is an address, or may be in a datacenter whose members are all missing.
-        return not readings or any(map(self._cut_off_reason, readings))
+        return not readings or any(map(self._partial_reason, readings))
 
-    def _cut_off_reason(self, name: ServiceName | NodeName) -> str:
+    def _partial_reason(self, name: ServiceName | NodeName) -> str:
         if isinstance(name, ServiceName):
-            return cut_off_reason(self._facade, self._wanted(name))
-        return self._catalog.sync.cut_off_reason_in(name.datacenter)
+            return partial_reason(self._facade, self._wanted(name))
+        return self._catalog.completeness.partial_reason(name.datacenter)
 
     def _watch(self, sources: Sources, *watches: TopicWatch) -> None:
         for watch in watches:
@@ -255,7 +255,7 @@ class Zone:
             self._watch(lookup.sources, *FAILOVER_WATCHES)
         if not selection.instances:
             return _Found() if (yield from self._is_branch(name)) else None
-        ttl = 0 if selection.cut_off_reason else self._options.service_ttl(name.service)
+        ttl = 0 if selection.partial_reason else self._options.service_ttl(name.service)
         return (yield from self._service_records(selection.instances, ttl, lookup))
 
     def _is_branch(self, name: ServiceName) -> Steps[bool]:

@@ -100,8 +100,8 @@ class CatalogView:
         self._catalog = node.catalog
         self._own_id = format_ulid(node.membership.own_id)
         self.datacenter = node.config.datacenter
-        self.sync = node.completeness
-        """The state of the first sync. A change increases the facade's generation, and the indexes that it affects."""
+        self.completeness = node.completeness
+        """What may be served. A change increases the facade's generation, and the indexes that it affects."""
 
     # --- nodes ----------------------------------------------------------------------------------
 
@@ -358,11 +358,13 @@ class CatalogView:
 
     def has_leader(self) -> bool:
         """Return whether the catalog has synced and any member is alive."""
-        return not self.sync.is_partial and any(member.serf_status is Status.ALIVE for member in self._node.membership)
+        return not self.completeness.is_partial and any(
+            member.serf_status is Status.ALIVE for member in self._node.membership
+        )
 
     def is_unconfirmed(self, member_id: str) -> bool:
         """Return whether a member may only seem failed because this node is cut off."""
-        return self.sync.is_unconfirmed(MemberId(parse_ulid(member_id)))
+        return self.completeness.is_unconfirmed(MemberId(parse_ulid(member_id)))
 
     def is_failed_ephemeral(self, node: CatalogNode) -> bool:
         """Return whether a node is an ephemeral member that has failed."""
@@ -374,7 +376,7 @@ class CatalogView:
 
     def missing(self) -> dict[str, str]:
         """Return the names of the members that this node has yet to hear from, by ID."""
-        return {format_ulid(id): self.sync.name_of(id) for id in self.sync.missing()}
+        return {format_ulid(id): self.completeness.name_of(id) for id in self.completeness.missing()}
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
         """Return the addresses of all alive members in a datacenter, sorted."""

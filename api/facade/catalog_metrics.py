@@ -28,8 +28,7 @@ class CatalogMetrics:
 
     def can_judge(self, datacenter: str) -> bool:
         """Return whether this node's view of a datacenter is complete enough to alert on."""
-        sync = self._facade.catalog.sync
-        return sync.is_readable and not self._facade.away_reason and not sync.cut_off_reason_in(datacenter)
+        return not (self._facade.away_reason or self._facade.catalog.completeness.partial_reason(datacenter))
 
     def read_health(self, includes: Callable[[str], bool] = lambda _: True) -> Steps[ServiceHealth]:
         """Count the instances in some datacenters."""

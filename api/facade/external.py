@@ -26,7 +26,7 @@ class ExternalNodes:
         self._node = node
         self._entries = node.catalog.external
         self._placement = node.external_placement
-        self._sync = node.completeness
+        self._completeness = node.completeness
 
     async def register(
         self, node: ExternalNode, service: Service | None, checks: Sequence[Check], *, replace_node: bool
@@ -39,7 +39,7 @@ class ExternalNodes:
             InvalidRequest: another datacenter uses the name, and a member runs an older release.
             CatalogUnavailable: this node has left.
         """
-        self._sync.require_membership()
+        self._completeness.require_membership()
         if not node.datacenter:
             node = replace(node, datacenter=self._node.config.datacenter)
         self._reject_member(node.name, node.datacenter)
@@ -81,7 +81,7 @@ class ExternalNodes:
         They are hidden while the node is deregistered, and must not return when it is registered again.
         """
         tombstone = self._entries.get(node)
-        if tombstone is None or tombstone.body or self._sync.is_partial:
+        if tombstone is None or tombstone.body or self._completeness.is_partial:
             return []
         leftovers = []
         for key in self._entries.registered_keys(node):
@@ -110,7 +110,7 @@ class ExternalNodes:
             MemberNamed: a member of that datacenter has that name.
             CatalogUnavailable: this node has left, or finds nothing to remove in a partial view.
         """
-        self._sync.require_membership()
+        self._completeness.require_membership()
         datacenter = datacenter or self._node.config.datacenter
         self._reject_member(node, datacenter)
         async with self._placement.lock:
@@ -123,7 +123,7 @@ class ExternalNodes:
             else:
                 removed = standing
             if not removed:
-                self._sync.require_known_absent("the entry", datacenter)
+                self._completeness.require_known_absent("the entry", datacenter)
                 return False
             keys = self._placement.keys_to_deregister(_in_removal_order(removed))
             await self._node.external.save(dict.fromkeys(keys, b""))
@@ -146,14 +146,14 @@ class ExternalNodes:
             raise InvalidRequest("incompatible coordinate")
         if not coordinate.is_sound:
             raise InvalidRequest("invalid coordinate")
-        self._sync.require_membership()
+        self._completeness.require_membership()
         datacenter = datacenter or self._node.config.datacenter
         async with self._placement.lock:
             copies = self._placement.find(node, datacenter)
             if copies:
                 await self._node.external.save({_key(copies[0], Part.COORDINATE): coordinate.encode()})
             elif self._node.catalog.find_member(node) is None:
-                self._sync.require_known_absent("the node", datacenter)
+                self._completeness.require_known_absent("the node", datacenter)
         return bool(copies)
 
     def _reject_member(self, name: str, datacenter: str) -> None:

@@ -36,7 +36,7 @@ class Selection:
     """Where the instances are, or empty for anywhere. If there are none, the last one that was tried, in lowercase."""
     failovers: int
     """How many datacenters were tried after the origin."""
-    cut_off_reason: str
+    partial_reason: str
     """Why a complete view might give another result. If it is set, an empty result must be reported as an error."""
     is_local: bool = False
     """Whether a failover lookup began and ended in this node's datacenter."""
@@ -55,7 +55,7 @@ class Failover:
     def datacenters(self) -> list[str]:
         """Return all datacenters, nearest first. Those that this run has yet to hear from come last."""
         listed = self.ranking.datacenters()
-        missing = filter(None, map(self._node.member_list.known, self._catalog.sync.missing()))
+        missing = filter(None, map(self._node.member_list.known, self._catalog.completeness.missing()))
         return distinct_datacenters(map(datacenter_of, missing), preferred=listed)
 
     def select(self, candidates: Iterable[Instance], origin: str = "") -> Steps[Selection]:
@@ -73,11 +73,11 @@ class Failover:
         order = [origin, *self._alternatives(origin)]
         offering = [name for name in order if name in healthy]
         if not offering:
-            return Selection([], order[-1], len(order) - 1, self.cut_off_reason(origin))
+            return Selection([], order[-1], len(order) - 1, self.partial_reason(origin))
         chosen = next(filter(is_usable, offering), offering[0])
 
         # A node that reaches no standby either may be the one that is cut off, so its verdicts prove nothing.
-        reason = "" if origin in healthy else self._catalog.sync.cut_off_reason_in(origin)
+        reason = "" if origin in healthy else self._catalog.completeness.partial_reason(origin)
         if reason and not (is_usable(chosen) and self._has_verdicts(origin)):
             return Selection([], origin, 0, reason)
         return self._selection(healthy, order[: order.index(chosen) + 1])
@@ -93,7 +93,7 @@ class Failover:
         if membership.facts.is_full:
             return False
         has_failed = False
-        for id in self._catalog.sync.missing():
+        for id in self._catalog.completeness.missing():
             known = self._node.member_list.known(id)
             if known is not None and datacenter_of(known).lower() != datacenter:
                 continue
@@ -106,10 +106,10 @@ class Failover:
             has_failed = True
         return has_failed
 
-    def cut_off_reason(self, origin: str = "") -> str:
+    def partial_reason(self, origin: str = "") -> str:
         """Return why an empty result cannot be trusted. A datacenter counts even if all its members are missing."""
         if not self.configured:
-            return self._catalog.sync.cut_off_reason
+            return self._catalog.completeness.partial_reason()
         return self._first_reason((origin or self._catalog.datacenter, *self.configured))
 
     def _alternatives(self, origin: str) -> Sequence[str]:
@@ -117,5 +117,5 @@ class Failover:
         return [name for name in self.configured if name in known] if self.configured else known
 
     def _first_reason(self, datacenters: Iterable[str]) -> str:
-        reasons = map(self._catalog.sync.cut_off_reason_in, datacenters)
+        reasons = map(self._catalog.completeness.partial_reason, datacenters)
         return next(filter(None, reasons), "")

@@ -73,7 +73,7 @@ def find(facade: Facade, lookup: Lookup, *, with_checks: bool = True) -> Steps[S
     candidates = yield from filter_offers(catalog, lookup, catalog.offers(lookup.service), with_checks=with_checks)
     if lookup.fails_over:
         return (yield from facade.failover.select(candidates, lookup.datacenter))
-    return Selection(candidates, lookup.datacenter, 0, cut_off_reason(facade, lookup))
+    return Selection(candidates, lookup.datacenter, 0, partial_reason(facade, lookup))
 
 
 def filter_offers(
@@ -91,12 +91,11 @@ def filter_offers(
     return instances
 
 
-def cut_off_reason(facade: Facade, lookup: Lookup) -> str:
+def partial_reason(facade: Facade, lookup: Lookup) -> str:
     """Return why an empty result cannot be trusted, or an empty string if it can."""
     if lookup.fails_over:
-        return facade.failover.cut_off_reason(lookup.datacenter)
-    sync = facade.catalog.sync
-    return sync.cut_off_reason_in(lookup.datacenter) if lookup.datacenter else sync.cut_off_reason
+        return facade.failover.partial_reason(lookup.datacenter)
+    return facade.catalog.completeness.partial_reason(lookup.datacenter or None)
 
 
 def as_registered(lookup: Lookup, instances: list[Instance]) -> Steps[list[Instance]]:

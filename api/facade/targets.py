@@ -39,10 +39,13 @@ def incomplete_reason(facade: Facade) -> str:
     Isolation alone is no reason: the node keeps the members that it lost as failed. Nor is anything else once the node
     has been alone for `isolation_grace`, or Prometheus would never get a new target.
     """
-    sync = facade.catalog.sync
-    has_all = sync.missing() and all(map(facade.catalog.lists_as_failed, sync.missing()))
-    carries_on_alone = facade.members.overview().counts[Status.ALIVE] <= 1 and not sync.unlistable_reason()
-    return facade.away_reason or sync.unreadable_reason or ("" if has_all or carries_on_alone else sync.cut_off_reason)
+    completeness = facade.catalog.completeness
+    if reason := facade.away_reason or completeness.unreadable_reason:
+        return reason
+    missing = completeness.missing()
+    has_all = bool(missing) and all(map(facade.catalog.lists_as_failed, missing))
+    carries_on_alone = facade.members.overview().counts[Status.ALIVE] <= 1 and not completeness.unlistable_reason()
+    return "" if has_all or carries_on_alone else completeness.partial_reason()
 
 
 def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:

@@ -50,13 +50,13 @@ def require_sync(request: Request, catalog: CatalogView) -> None:
         Problem: it still has not, or is shutting down: 503 on the native routes, 500 in the dialects.
     """
     wait_for_sync(request, catalog)
-    if reason := catalog.sync.unreadable_reason:
+    if reason := catalog.completeness.unreadable_reason:
         raise _unavailable(request, reason)
 
 
 def wait_for_sync(request: Request, catalog: CatalogView) -> None:
     """Raise `MustWait` as `require_sync` does, but return once the request has waited."""
-    if catalog.sync.unreadable_reason and request.waited_s < SYNC_WAIT_S:
+    if catalog.completeness.unreadable_reason and request.waited_s < SYNC_WAIT_S:
         raise MustWait(partial(_wait_until_readable, request, catalog), SYNC_WAIT_S - request.waited_s)
 
 
@@ -70,12 +70,11 @@ def require_contact(request: Request, catalog: CatalogView, datacenter: str | No
         MustWait: the node is about to learn the facts of a member that has just returned.
         Problem: the node is cut off from its cluster: 503 on the native routes, 500 in the dialects.
     """
-    reason = catalog.sync.cut_off_reason if datacenter is None else catalog.sync.cut_off_reason_in(datacenter)
-    require_certainty(request, catalog, reason)
+    require_certainty(request, catalog, catalog.completeness.partial_reason(datacenter))
 
 
 def require_certainty(request: Request, catalog: CatalogView, reason: str) -> None:
-    """Like `require_contact`, given the cut-off reason of a lookup."""
+    """Like `require_contact`, given the `partial_reason` of a lookup."""
     if reason:
         _wait_or_fail(request, catalog, f"{reason}, and nothing in its partial view matches")
 
@@ -89,7 +88,7 @@ def require_members(request: Request, catalog: CatalogView, datacenter: str | No
     Raises:
         MustWait, Problem: as `require_contact` does.
     """
-    if reason := catalog.sync.unlistable_reason(datacenter):
+    if reason := catalog.completeness.unlistable_reason(datacenter):
         _wait_or_fail(request, catalog, reason)
 
 
@@ -105,9 +104,9 @@ def _wait_or_fail(request: Request, catalog: CatalogView, reason: str) -> NoRetu
 
 def wait_for_returned_peers(request: Request, catalog: CatalogView) -> None:
     """Raise `MustWait` if the facts of a member that has just returned are about to arrive. Call it before failing."""
-    wait_s = catalog.sync.lookup_wait_s
+    wait_s = catalog.completeness.lookup_wait_s
     if wait_s and request.waited_s < inf:
-        raise MustWait(catalog.sync.wait_for_returned_peers, wait_s)
+        raise MustWait(catalog.completeness.wait_for_returned_peers, wait_s)
 
 
 def _unavailable(request: Request, reason: str) -> Problem:
@@ -117,8 +116,8 @@ def _unavailable(request: Request, reason: str) -> Problem:
 
 
 async def _wait_until_readable(request: Request, catalog: CatalogView) -> None:
-    await catalog.sync.wait_readable()
-    if catalog.sync.unreadable_reason:  # the node is shutting down
+    await catalog.completeness.wait_readable()
+    if catalog.completeness.unreadable_reason:  # the node is shutting down
         request.waited_s = inf
 
 

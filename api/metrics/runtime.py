@@ -54,7 +54,8 @@ def raft_group() -> dict[str, str]:
 def serf_group(facade: Facade) -> dict[str, str]:
     """Return the member counts, with zeros for the Serf features that Shoal lacks."""
     counts = facade.members.overview().counts
-    sync = facade.catalog.sync
+    completeness = facade.catalog.completeness
+    is_partial = completeness.is_readable and completeness.is_partial
     return {
         "members": str(sum(counts.values())),
         "failed": str(counts[Status.FAILED]),
@@ -67,7 +68,7 @@ def serf_group(facade: Facade) -> dict[str, str]:
         "intent_queue": "0",
         "query_time": "0",
         "query_queue": "0",
-        **({"partial": "true", "isolated": str(sync.is_isolated).lower()} if sync.cut_off_reason else {}),
+        **({"partial": "true", "isolated": str(completeness.is_isolated).lower()} if is_partial else {}),
     }
 
 

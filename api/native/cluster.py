@@ -95,10 +95,10 @@ class ClusterRoutes(Handlers):
             "is_leaving": facade.is_leaving,
             "awareness": facade.awareness,
         }
-        if facade.catalog.sync.is_partial:
+        if facade.catalog.completeness.is_partial:
             fields |= {
                 "partial": True,
-                "isolated": facade.catalog.sync.is_isolated,
+                "isolated": facade.catalog.completeness.is_isolated,
                 "missing": facade.catalog.missing(),
             }
         members = yield from self._members.choose(is_wanted, query.is_pretty)

@@ -87,7 +87,7 @@ class RegistrationRoutes(Handlers):
         if not await self._facade.services.deregister_service(service_id):
             # The status stays 404 in any view, because programs repeat the deregistration of their own services.
             problem = _not_found(service_id)
-            if self._facade.catalog.sync.unlistable_reason(self._facade.catalog.datacenter):
+            if self._facade.catalog.completeness.unlistable_reason(self._facade.catalog.datacenter):
                 advice = "it may be cut off from its cluster, so ask another member to retire a lost service"
                 raise Problem(problem.status, problem.code, f"{problem.message}; {advice}")
             raise problem

@@ -168,10 +168,10 @@ class ServiceListRoutes(Handlers):
 
 
 def _write(request: Request, catalog: CatalogView, index: int, build: Steps[Fields]) -> Steps[Response]:
-    was_partial = catalog.sync.is_partial
+    was_partial = catalog.completeness.is_partial
     is_pretty = request.query().is_pretty
     fields = {"index": index, **(yield from build)}
-    if was_partial or catalog.sync.is_partial:
+    if was_partial or catalog.completeness.is_partial:
         fields["partial"] = True
     return (yield from write_response(JsonObject(fields.items()), is_pretty))
 
@@ -196,7 +196,7 @@ def list_instances(request: Request, facade: Facade, lookup: Lookup) -> Steps[Fi
     selection = yield from find(facade, lookup)
     instances = yield from as_registered(lookup, selection.instances)
     if not instances:
-        require_certainty(request, catalog, selection.cut_off_reason)
+        require_certainty(request, catalog, selection.partial_reason)
     yield from limit_repeats([one.node_checks for one in instances])
     describe = _weighted_answer if lookup.is_for_dns else instance_answer
     answers = (describe(one, redact_checks(one.checks, request.is_redacted)) for one in instances)

@@ -81,7 +81,11 @@ class AgentRoutes(Handlers):
         query.check_options()
         check_region(self._facade, query)
         listing = self._members.response(query.is_pretty)
-        return with_header(listing, "X-Nomad-KnownLeader", "false") if self._facade.catalog.sync.is_partial else listing
+        return (
+            with_header(listing, "X-Nomad-KnownLeader", "false")
+            if self._facade.catalog.completeness.is_partial
+            else listing
+        )
 
     @operation(Scope.AGENT_READ, *NOMAD_READ, answer=Texts)
     def servers(self, request: Request) -> Response:
@@ -148,7 +152,9 @@ class AgentRoutes(Handlers):
         """Return the gossip address of the oldest alive member; empty if the node has not synced."""
         require_sync(request, self._facade.catalog)
         query = self._read_query(request)
-        leader = "" if self._facade.catalog.sync.is_partial else leader_address(self._facade, query.text("region"))
+        leader = (
+            "" if self._facade.catalog.completeness.is_partial else leader_address(self._facade, query.text("region"))
+        )
         return Response(encode_json(leader, query.is_pretty))
 
     @operation(None, OF_REGION, PRETTY, answer=Texts)

@@ -120,7 +120,7 @@ class NomadEventStreams(Handlers):
         scopes = subscription.scopes
 
         def may_continue() -> bool:
-            has_ended = closing.is_set() or self._facade.catalog.sync.unreadable_reason
+            has_ended = closing.is_set() or self._facade.catalog.completeness.unreadable_reason
             return not has_ended and self._access.allows(request, *scopes)
 
         body = self._follow(subscription, index, closing, may_continue)

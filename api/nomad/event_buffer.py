@@ -110,7 +110,7 @@ class EventBuffer:
             for id in sorted(self._reported.keys() - current.keys()):
                 entries += _compare(self._reported[id], _NOTHING, index)
                 await yield_if_busy()
-            if catalog.sync.unreadable_reason:  # a leave empties the catalog, but deregisters nothing
+            if catalog.completeness.unreadable_reason:  # a leave empties the catalog, but deregisters nothing
                 return
             self._reported = current
             self._index = index
@@ -120,7 +120,9 @@ class EventBuffer:
     def _read(self, node: CatalogNode, before: _Reported) -> _Reported:
         catalog = self._facade.catalog
         index = catalog.index(TopicWatch("node", node.name))
-        is_guess = node.is_failed and catalog.is_unconfirmed(node.member_id) and catalog.sync.unlistable_reason()
+        is_guess = (
+            node.is_failed and catalog.is_unconfirmed(node.member_id) and catalog.completeness.unlistable_reason()
+        )
         if index == before.index or is_guess:
             return before
         rows = (registration(node, service) for service in available(catalog, node, catalog.services_of(node)))

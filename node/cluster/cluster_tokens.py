@@ -57,7 +57,13 @@ class ClusterTokens:
     """This node's copy of the cluster's tokens."""
 
     def __init__(
-        self, config: Config, driver: Driver, state: State, events: EventBus, sync: Completeness, carriers: Carriers
+        self,
+        config: Config,
+        driver: Driver,
+        state: State,
+        events: EventBus,
+        completeness: Completeness,
+        carriers: Carriers,
     ) -> None:
         """Load the stored records. Those signed by a former operator key are skipped, and stay on disk.
 
@@ -73,7 +79,7 @@ class ClusterTokens:
                 "`shoal keys operator FILE` prints, or turn cluster_tokens off"
             )
         self._driver = driver
-        self._sync = sync
+        self._completeness = completeness
         self._started_ms = int(wall_time() * 1000)
         self._cluster_id = driver.keyring.cluster_id
         self._state = state
@@ -119,7 +125,7 @@ class ClusterTokens:
             grant = parse_token(secret)
         except MalformedMessage:
             return None
-        is_in_touch = not (self._sync.is_partial or self._driver.engine.standing.has_left)
+        is_in_touch = not (self._completeness.is_partial or self._driver.engine.standing.has_left)
         is_new = grant.id not in self._entries and grant.created_ms >= self._started_ms
         if is_new and is_in_touch and self._is_authentic(grant):
             self._merge(TokenRecord(grant))
@@ -200,7 +206,7 @@ class ClusterTokens:
     def require_known_absent(self) -> None:
         """Raise `CatalogUnavailable` if the cluster may have a token that this node has not heard of."""
         if self._operator_key is not None:
-            self._sync.require_known_absent("a cluster token with this ID")
+            self._completeness.require_known_absent("a cluster token with this ID")
 
     def _announce_revocation(self, record: TokenRecord) -> None:
         advice = "the token is revoked on this node only, so revoke it on another member too"

@@ -26,12 +26,12 @@ from shoal.node.runtime.host import new_rng
 from shoal.node.storage.state import State
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
-from shoal.node.view.completeness import STOPPING
+from shoal.node.view.completeness import NOT_SYNCED, STOPPING
 from shoal.node.view.peer_feed import PeerFeed
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced
-from shoal.protocol.swim.peer_table import PRESENT, SILENT, FirstSync
+from shoal.protocol.swim.peer_table import PRESENT, SILENT, FirstSync, View
 from shoal.protocol.swim.standing import WAITING
 from shoal.protocol.ulid import MemberId
 
@@ -130,9 +130,36 @@ class Presence:
     @property
     def unready_reason(self) -> str:
         """Why clients should be sent elsewhere, or an empty string."""
-        if self._completeness.is_stopping:
+        if self._standing.is_exiting:
             return STOPPING
-        return "" if self._was_ready else self.unjoined_reason or self._completeness.unready_reason
+        if self._was_ready:
+            return ""
+        return self.unjoined_reason or ("" if self._has_synced else NOT_SYNCED)
+
+    @property
+    def _has_synced(self) -> bool:
+        """Whether a starting node knows enough to be ready.
+
+        Peers in doubt do not make a node unready, because its clients may be cut off together with it.
+        """
+        if self._peers.is_provisional:
+            return False
+        first_sync = self._peers.first_sync
+        has_peers = self._membership.live_count > 1
+        if self._completeness.view is not View.WAITING:
+            return first_sync is FirstSync.DONE or not has_peers
+        # If only facts are outstanding, they are on their way, and reads wait for them.
+        return has_peers if first_sync is FirstSync.JOINING else self._knows_members
+
+    @property
+    def _knows_members(self) -> bool:
+        """Whether a starting node has learned who the members are, or has stopped waiting for that."""
+        if self._peers.is_provisional:
+            return False
+        if self._completeness.view is not View.WAITING:
+            return True
+        # A peer that has just restarted too may not know them all.
+        return self._peers.first_sync is FirstSync.DONE and all(map(self._membership.is_live, self._peers.doubted()))
 
     def update_readiness(self) -> None:
         """Close the latch if the node is ready. Call this whenever its view changes."""
@@ -150,14 +177,14 @@ class Presence:
         is_out = self.away_reason or self.seeds.is_paused
         expects_cluster = self.choose_seeds() or self.discovery or self._members.has_former_peers
         self.seeds.rejections.ignored = self._harmless_refusals()
-        if expects_cluster and not is_out and not self._completeness.is_restored:
+        if expects_cluster and not is_out and not self._members.is_restored:
             self._start_joining(is_provisional=bool(self.choose_seeds()))
         self.update_readiness()
 
     def _harmless_refusals(self) -> frozenset[Refusal]:
         """Return the rejections that do not keep this node from being a cluster, because it has been in one before."""
         is_lone_founder = self._state.is_founder and not self._members.has_former_peers
-        if self._completeness.is_restored or is_lone_founder:
+        if self._members.is_restored or is_lone_founder:
             return IN_CLEAR | {Refusal.LEFT}
         # If all members have left, one of them must be able to return first.
         return frozenset({Refusal.LEFT} if self._state.left or self.knows_anybody else ())
@@ -191,7 +218,7 @@ class Presence:
 
     async def wait_for_members(self) -> None:
         """Wait until this node knows who the members are. New nodes that the cluster may reject do not count."""
-        while not self._completeness.knows_members:
+        while not self._knows_members:
             await self._completeness.wait_changed()
 
     async def announce_leave(self, *, stay: bool, why: str, on_error: bool = False) -> None:

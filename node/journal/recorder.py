@@ -62,14 +62,14 @@ class Recorder:
         journal: Journal,
         driver: Driver,
         members: MemberList,
-        sync: Completeness,
+        completeness: Completeness,
         losses: Losses,
         unix_time: Callable[[float], float],
     ) -> None:
         self._journal = journal
         self._engine = engine = driver.engine
         self._list = members
-        self._sync = sync
+        self._completeness = completeness
         self._losses = losses
         self._names = driver.names
         self._unix_time = unix_time
@@ -102,9 +102,9 @@ class Recorder:
         """After the start and after each rejoin, wait for the cluster's state and record what has disappeared."""
         while True:
             with trio.CancelScope() as self._following:
-                while self._sync.is_partial:
+                while self._completeness.is_partial:
                     self._is_catching_up = True
-                    await self._sync.wait_changed()
+                    await self._completeness.wait_changed()
                 await trio.sleep(REPORT_S)
                 await wait_reported()
                 self._is_catching_up = False
@@ -133,7 +133,7 @@ class Recorder:
                 return
 
     def _has_complete_view(self) -> bool:
-        return not (self._sync.is_partial or self._engine.standing.has_left or self._engine.standing.is_waiting)
+        return not (self._completeness.is_partial or self._engine.standing.has_left or self._engine.standing.is_waiting)
 
     def _start_over(self, _: OthersDropped) -> None:
         """Begin a new epoch, because this node has left and emptied its member list."""
@@ -178,10 +178,10 @@ class Recorder:
     async def _follow_isolation(self) -> None:
         while True:
             self._check_condition()
-            await self._sync.wait_changed()
+            await self._completeness.wait_changed()
 
     def _check_condition(self) -> None:
-        if self._sync.is_isolated:
+        if self._completeness.is_isolated:
             self._record_condition("agent-isolated", "was cut off from its cluster")
         elif self._conditions and self._engine.membership.live_count > 1:
             self._record_condition("agent-reconnected", "is in contact with its cluster again")
@@ -287,7 +287,7 @@ class Recorder:
         """Return why a member's failure may be this node's own, or an empty string."""
         if "agent-rejected" in self._conditions:
             return "this node was rejected by its cluster"
-        return "this node may be cut off" if self._sync.is_unconfirmed(id) else ""
+        return "this node may be cut off" if self._completeness.is_unconfirmed(id) else ""
 
     def _name_of(self, id: MemberId | None) -> str:
         return "another member" if id is None else self._names.find(id) or format_ulid(id)
@@ -328,7 +328,7 @@ class Recorder:
     def _observe(
         self, entry: Entry, node_id: str, version: str | None, *, is_new: bool, was_unreachable: bool = False
     ) -> None:
-        is_catching_up = self._is_catching_up or self._sync.is_partial
+        is_catching_up = self._is_catching_up or self._completeness.is_partial
         is_late = is_new and is_catching_up and node_id != self._own_id
         subject = f"{entry.budget.kind} {node_id} {entry.id}"
         self._journal.record(Observation(entry, subject, version, is_late, self._epoch, was_unreachable))

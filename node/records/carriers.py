@@ -73,10 +73,10 @@ class _Conditions(NamedTuple):
 class Carriers:
     """Decides which records this node publishes. Pass status changes of members to `handle_change`."""
 
-    def __init__(self, driver: Driver, sync: Completeness, members: MemberList, outbox: Outbox) -> None:
+    def __init__(self, driver: Driver, completeness: Completeness, members: MemberList, outbox: Outbox) -> None:
         self.outbox = outbox
         self._driver = driver
-        self._sync = sync
+        self._completeness = completeness
         self._members = members
         self._context = driver.engine.context
         self._membership = driver.engine.membership
@@ -182,7 +182,7 @@ class Carriers:
     def _read_conditions(self) -> _Conditions:
         facts = self._membership.facts
         catalog_usage = facts.usage()
-        is_partial = self._sync.is_partial
+        is_partial = self._completeness.is_partial
         is_alone = is_partial and self._membership.live_count <= 1
         awaited = filter(self._membership.is_live, self._context.peers.ids(AWAITED))
         return _Conditions(

@@ -30,7 +30,7 @@ class ExpectationRegistry:
         store: Expectations,
         outbox: Outbox,
         state: State,
-        sync: Completeness,
+        completeness: Completeness,
         commit_action: CommitAction,
         retire_matching: Callable[[Callable[[Loss], bool]], Awaitable[None]],
     ) -> None:
@@ -38,7 +38,7 @@ class ExpectationRegistry:
         self._store = store
         self._outbox = outbox
         self._state = state
-        self._sync = sync
+        self._completeness = completeness
         self._commit_action = commit_action
 
     def current(self) -> list[Expectation]:
@@ -53,7 +53,7 @@ class ExpectationRegistry:
             StoreError: the write failed. It applies all the same, and other members store it.
             CatalogUnavailable: this node has left.
         """
-        self._sync.require_membership()
+        self._completeness.require_membership()
         service = service.lower()
         earlier = self._store.get(expectation_key(service))
         written_at_ms = unix_ms() if earlier is None else max(unix_ms(), earlier.written_at_ms + 1)
@@ -120,7 +120,7 @@ class ExpectationRegistry:
         """
         earlier = self._store.get(expectation_key(service.lower()))
         if earlier is None or earlier.where is Where.CLEARED:
-            self._sync.require_known_absent("the expectation")
+            self._completeness.require_known_absent("the expectation")
             return False
         await self.put(service, Where.CLEARED)
         return True

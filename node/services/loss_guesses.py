@@ -55,7 +55,7 @@ class LossGuesses:
         driver: Driver,
         losses: Losses,
         members: MemberList,
-        sync: Completeness,
+        completeness: Completeness,
         witnesses: Witnesses,
         earlier_services: Callable[[str], Iterable[str]],
     ) -> None:
@@ -67,7 +67,7 @@ class LossGuesses:
         self._records = losses.records
         self._endings = losses.endings
         self._members = members
-        self._sync = sync
+        self._completeness = completeness
         self._witnesses = witnesses
         self._earlier_services = earlier_services
 
@@ -180,10 +180,10 @@ class LossGuesses:
         # After a suspension, verdicts come late. The peers may not have settled those members' endings yet.
         is_catching_up = self._context.unheard.is_recent(self._driver.now)
         has_peer = bool(self._context.peers.count(LIVE))
-        return has_peer and not is_catching_up and not self._sync.is_partial_in(datacenter)
+        return has_peer and not is_catching_up and not self._completeness.partial_reason(datacenter)
 
     def _settle_endings(self) -> None:
-        is_in_touch = self._context.peers.count(LIVE) and not self._sync.is_partial
+        is_in_touch = self._context.peers.count(LIVE) and not self._completeness.is_partial
         due_ms = unix_ms() - SETTLE_INTERVALS * self._context.settings.probe_interval_s * 1_000
         for key, ending in list(self._endings.unsettled.items()):
             member = self._membership.get(MemberId(key.removeprefix(ENDING_PREFIX)))

@@ -9,6 +9,7 @@ Read `protocol.swim.peer_table` first. It is the state machine that this package
 
     peer_feed           turns the engine's effects into inputs of the state machine
     completeness        tells the front ends what they may serve
+    list_guard          limits the time for which a node that is alone fails its lists of services
     datacenters         finds the datacenters that can be trusted although the view is partial
     fact_count          publishes what peers need in order to judge their own views
     member_list         stores the members, and remembers them after a restart

@@ -8,18 +8,15 @@ that it has no healthy instance.
 Each member publishes its services and checks as signed key-value pairs, called *facts*. `peer_feed` reports how much of
 that this node knows as a `View`. The view is *partial* while some peers are *in doubt*. A peer is in doubt if this node
 awaits its facts, or if it failed in a *large loss*: more than half of the members went silent together, so the fault
-may be this node's own. If all of two or more peers did, the node is *isolated*. Front ends apply three checks:
+may be this node's own. If all of two or more peers did, the node is *isolated*.
 
-* `is_readable` is false while a starting node waits for its first sync, and once the node has left in order to exit. No
-  cluster-wide read is served then.
-* `cut_off_reason` is set while the view is partial, or the node is isolated or has not found its cluster. Front ends
-  serve what they have, but return an error in place of an empty result, after `wait_for_returned_peers`.
-* `may_lack_members` tells the Consul and Nomad APIs to fail a list even if it is not empty. Behind its broken firewall,
-  A still lists its own services, and the load balancer would drop all others.
+A front end asks one of three questions. Each returns the reason for an error, or an empty string:
 
-The last check covers only whole members, and trouble that may be this node's own. If one member is slow to deliver a
-change, or a newcomer its facts, or if the catalog is full, every node's view is partial at once. Failing the lists then
-would let one host's trouble stop the updates of every load balancer.
+    unreadable_reason   May I serve anything?              Not while the node waits for its first sync, or exits.
+    partial_reason      May I say that nothing matches?    Not while the view is partial.
+    unlistable_reason   May I list all services?           Not for a while after the node is left alone (`list_guard`).
+
+The last two include the first. `is_readable` and `is_partial` are the first two as booleans.
 """
 
 import logging
@@ -33,13 +30,13 @@ from shoal.node.view.datacenters import Trust
 from shoal.node.view.fact_count import Doubt
 from shoal.node.view.list_guard import ListGuard
 from shoal.node.view.member_list import MemberList
-from shoal.protocol.swim.peer_table import FirstSync, View
+from shoal.protocol.swim.peer_table import View
 from shoal.protocol.ulid import MemberId, format_ulid
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
 STOPPING: Final = "this node is leaving its cluster and shutting down"
 CATALOG_FULL: Final = "the catalog is full, so this node has dropped instances"
-_CUT_OFF: Final = {
+_REASONS: Final = {
     View.UNJOINED: NOT_SYNCED,
     View.PARTIAL: "this node may be cut off from its cluster",
     View.ISOLATED: "this node is isolated from its cluster",
@@ -73,14 +70,35 @@ class Completeness:
         self._changed = trio.Event()
 
     @property
+    def unreadable_reason(self) -> str:
+        """Why no cluster-wide read may be served. A node that leaves in order to exit has emptied its catalog."""
+        if self._context.standing.is_exiting:
+            return STOPPING
+        return NOT_SYNCED if self.view is View.WAITING else ""
+
+    def partial_reason(self, datacenter: str | None = None) -> str:
+        """Return why an empty result is an error. It covers one datacenter, in any case, or by default all."""
+        if reason := self.unreadable_reason:
+            return reason
+        if self.view is View.COMPLETE or (datacenter is not None and datacenter.lower() in self._trusted_datacenters):
+            return ""
+        return CATALOG_FULL if self.view is View.PARTIAL and self._membership.facts.is_full else _REASONS[self.view]
+
+    def unlistable_reason(self, datacenter: str | None = None) -> str:
+        """Return why a list of services is an error, even if it is not empty."""
+        if not self.list_guard.fails(datacenter):
+            return self.unreadable_reason
+        return self.partial_reason() or _REASONS[View.PARTIAL]
+
+    @property
     def is_readable(self) -> bool:
-        """Whether cluster-wide reads may be served."""
+        """Whether there is no `unreadable_reason`."""
         return not self.unreadable_reason
 
     @property
     def is_partial(self) -> bool:
-        """Whether the view is anything but complete, or the node is shutting down."""
-        return self.view is not View.COMPLETE or self.is_stopping
+        """Whether there is a `partial_reason` for any datacenter."""
+        return bool(self.partial_reason())
 
     @property
     def is_isolated(self) -> bool:
@@ -88,62 +106,10 @@ class Completeness:
         return self.view is View.ISOLATED
 
     @property
-    def cut_off_reason(self) -> str:
-        """Why an empty result must be reported as an error; empty if it can be trusted. Check `is_readable` first."""
-        if self.view is View.PARTIAL and self._membership.facts.is_full:
-            return CATALOG_FULL
-        return _CUT_OFF.get(self.view, "")
-
-    def cut_off_reason_in(self, datacenter: str) -> str:
-        """Like `cut_off_reason`, for a result that is limited to one datacenter. Case is ignored."""
-        return "" if datacenter.lower() in self._trusted_datacenters else self.cut_off_reason
-
-    def is_partial_in(self, datacenter: str) -> bool:
-        """Like `is_partial`, for one datacenter."""
-        return not self.is_readable or bool(self.cut_off_reason_in(datacenter))
-
-    def unlistable_reason(self, datacenter: str | None = None) -> str:
-        """Return why a list of a datacenter's services, or by default of all, is an error; empty if it is not."""
-        if self.unreadable_reason or not self.list_guard.fails(datacenter):
-            return self.unreadable_reason
-        return self.cut_off_reason or _CUT_OFF[View.PARTIAL]
-
-    @property
     def _trust(self) -> Trust:
         if not self.is_readable:
             return Trust()
         return Trust(is_complete=not self.is_partial, datacenters=self._trusted_datacenters)
-
-    @property
-    def unreadable_reason(self) -> str:
-        """Why cluster-wide reads fail now; empty if they do not."""
-        return STOPPING if self.is_stopping else NOT_SYNCED if self.view is View.WAITING else ""
-
-    @property
-    def unready_reason(self) -> str:
-        """Why a starting node is not ready yet; empty if it is ready.
-
-        Peers in doubt do not make a node unready, because its clients may be cut off together with it.
-        """
-        if self._peers.is_provisional:
-            return NOT_SYNCED
-        first_sync = self._peers.first_sync
-        has_peers = self._membership.live_count > 1
-        if self.view is not View.WAITING:
-            return NOT_SYNCED if has_peers and first_sync is not FirstSync.DONE else ""
-        # If only facts are outstanding, they are on their way, and reads wait for them.
-        knows_members = has_peers if first_sync is FirstSync.JOINING else self.knows_members
-        return "" if knows_members else NOT_SYNCED
-
-    @property
-    def knows_members(self) -> bool:
-        """Whether a starting node has learned who the members are, or has stopped waiting for that."""
-        if self._peers.is_provisional:
-            return False
-        if self.view is not View.WAITING:
-            return True
-        # A peer that has just restarted too may not know them all.
-        return self._peers.first_sync is FirstSync.DONE and all(map(self._membership.is_live, self.missing()))
 
     def require_membership(self) -> None:
         """Check that a write of one of the cluster's records can reach the cluster, now or after a reconnection.
@@ -151,7 +117,7 @@ class Completeness:
         Raises:
             CatalogUnavailable: this node has left other members, or was revoked.
         """
-        if self.is_stopping:
+        if self._context.standing.is_exiting:
             raise CatalogUnavailable(f"{STOPPING}: send the request to another member")
         # A node that left nobody behind is all that remains of its cluster.
         is_revoked = self._membership.revocations.is_revoked(self._context.own_id)
@@ -172,33 +138,15 @@ class Completeness:
             CatalogUnavailable: this node has left, or may have missed the record.
         """
         self.require_membership()
-        reason = self.unlistable_reason(datacenter)
-        reason = reason or (self.cut_off_reason if datacenter is None else self.cut_off_reason_in(datacenter))
-        if reason:
+        if reason := self.partial_reason(datacenter) or self.unlistable_reason(datacenter):
             raise CatalogUnavailable(
                 f"{reason}, so {subject} may exist without its knowledge: "
                 "try again later, or send the request to another member"
             )
 
-    @property
-    def is_restored(self) -> bool:
-        """Whether the view began with the members of an earlier run."""
-        return self._members.is_restored
-
-    @property
-    def is_stopping(self) -> bool:
-        """Whether the node has left in order to exit. All reads then fail, because the leave empties the catalog."""
-        return self._context.standing.is_exiting
-
     def missing(self) -> list[MemberId]:
         """Return the peers in doubt. Those of a large loss may have been reaped."""
         return self._peers.doubted()
-
-    def find_missing(self, text: str) -> MemberId | None:
-        """Find a peer in doubt by name, "name.region" or ID."""
-        spellings = {text, text.rpartition(".")[0]}
-        matches = (id for id in self.missing() if format_ulid(id) == text.upper() or self.name_of(id) in spellings)
-        return next(matches, None)
 
     def name_of(self, id: MemberId) -> str:
         """Return the name of a peer in doubt."""
@@ -213,7 +161,7 @@ class Completeness:
 
     async def wait_readable(self) -> None:
         """Wait while the node waits for its first sync, which takes `LOAD_WAIT_S_MAX` at most."""
-        while self.view is View.WAITING and not self.is_stopping:
+        while self.view is View.WAITING and not self._context.standing.is_exiting:
             await self._changed.wait()
 
     @property
@@ -259,7 +207,7 @@ class Completeness:
     def _summarize(self, doubt: Doubt) -> tuple[object, ...]:
         peers = self._peers
         doubts = (peers.doubted_count, doubt, self._trusted_datacenters, self.list_guard.is_failing)
-        return self.view, peers.first_sync, peers.is_provisional, doubts, self.is_stopping
+        return self.view, peers.first_sync, peers.is_provisional, doubts, self._context.standing.is_exiting
 
     def _report_change(self) -> None:
         before = self._reported_trust
@@ -271,7 +219,7 @@ def _log_change(before: View, view: View) -> None:
     if view is before:
         return
     if view is View.ISOLATED:
-        _log.warning("%s: check its network, or force-leave the members that are gone for good", _CUT_OFF[view])
+        _log.warning("%s: check its network, or force-leave the members that are gone for good", _REASONS[view])
     elif before is View.ISOLATED:
         _log.info("this node is no longer isolated")
     elif view is View.UNJOINED:

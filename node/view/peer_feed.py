@@ -124,7 +124,7 @@ class PeerFeed:
         self._update()
 
     def handle_exit(self) -> None:
-        """Wake the readers, now that `Completeness.is_stopping` is true."""
+        """Wake the readers, now that the node has left in order to exit."""
         self._update()
 
     def dismiss(self, id: MemberId) -> None:

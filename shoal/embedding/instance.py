@@ -71,15 +71,15 @@ def read_lookup(name: str, passing: bool, tags: Iterable[str], failover: bool) -
 
 async def look_up(facade: Facade, lookup: Lookup) -> list[Instance]:
     """Like `list_instances`, for any lookup."""
-    sync = facade.catalog.sync
-    await sync.require_readable()
+    completeness = facade.catalog.completeness
+    await completeness.require_readable()
     instances: list[Instance]
     try:
         instances = await run_job(partial(_find, facade), lookup)
     except CatalogUnavailable:
-        with trio.move_on_after(sync.lookup_wait_s):
-            await sync.wait_for_returned_peers()
-        await sync.require_readable()
+        with trio.move_on_after(completeness.lookup_wait_s):
+            await completeness.wait_for_returned_peers()
+        await completeness.require_readable()
         instances = await run_job(partial(_find, facade), lookup)
     return instances
 
@@ -96,8 +96,8 @@ def _find(facade: Facade, lookup: Lookup) -> Steps[list[Instance]]:
         if (member := members[node.member_id]) is not None:
             instances.append(Instance(member, one.service.value, one.status, is_external=node.is_external))
         yield
-    if not instances and selection.cut_off_reason:
-        reason = selection.cut_off_reason
+    if not instances and selection.partial_reason:
+        reason = selection.partial_reason
         raise CatalogUnavailable(f"{reason}, so it cannot tell whether {lookup.service!r} has instances")
     return instances
 
@@ -131,11 +131,11 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
             await catalog.wait_any(self._watches, self._index)
             index = max(map(catalog.index, self._watches))  # the catalog may change during the lookup
             try:
-                await catalog.sync.require_readable()
+                await catalog.completeness.require_readable()
                 # Not `look_up`, whose wait for a peer's facts would hold back a change that arrives meanwhile.
                 instances = await run_job(partial(_find, self._facade), self._lookup)
             except CatalogUnavailable:
-                if not catalog.sync.is_readable:
+                if not catalog.completeness.is_readable:
                     raise StopAsyncIteration from None
                 self._index = index
                 continue

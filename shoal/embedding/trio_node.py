@@ -79,9 +79,9 @@ async def _load_reports() -> None:
 
 async def _wait_readable(facade: Facade, lifetime: Lifetime) -> None:
     """Wait for the first sync. Only this wait needs a running node, since a lookup reads from memory."""
-    if not facade.catalog.sync.is_readable:
+    if not facade.catalog.completeness.is_readable:
         with lifetime.call():
-            await facade.catalog.sync.wait_readable()
+            await facade.catalog.completeness.wait_readable()
 
 
 @asynccontextmanager

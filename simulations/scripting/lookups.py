@@ -95,7 +95,7 @@ def _fail_over(answers: Answers, service: str) -> None:
     health = HealthFilter.for_dns(only_passing=answers.node.config.dns_only_passing)
     selection = _finish(find(facade, Lookup(service, health=health, fails_over=True)))
     if not selection.instances:
-        (answers.failing if selection.cut_off_reason else answers.empty).add(service)
+        (answers.failing if selection.partial_reason else answers.empty).add(service)
 
 
 def _finish(steps: Generator[Any, None, T]) -> T:

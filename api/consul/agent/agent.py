@@ -109,7 +109,7 @@ class AgentRoutes(Handlers):
             listing = self._members.response(is_pretty(query), is_wan)
         else:
             listing = write_response(JsonList(members_answer(self._facade, is_wan), keep), is_pretty(query))
-        is_partial = self._facade.catalog.sync.is_partial
+        is_partial = self._facade.catalog.completeness.is_partial
         return with_header(listing, "X-Consul-KnownLeader", "false") if is_partial else listing
 
     @operation(Scope.AGENT_WRITE)

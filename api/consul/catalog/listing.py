@@ -248,7 +248,7 @@ class Lister(Handlers):
     def _may_guess(self, listing: Listing, options: Options) -> bool:
         if listing.covers is not Covers.INSTANCES:
             return False
-        return bool(self._facade.catalog.sync.unlistable_reason(options.datacenter))
+        return bool(self._facade.catalog.completeness.unlistable_reason(options.datacenter))
 
     def _is_guess(self, listing: Listing, options: Options) -> Steps[bool]:
         """Return whether a result has only instances on failed members, and some of those failures are in doubt."""
@@ -268,9 +268,9 @@ class Lister(Handlers):
         return not content.is_empty
 
     def _known_leader(self, datacenter: str) -> str:
-        sync = self._facade.catalog.sync
-        if sync.is_partial:
-            return "false" if sync.is_partial_in(datacenter) else "true"
+        completeness = self._facade.catalog.completeness
+        if completeness.is_partial:
+            return "false" if completeness.partial_reason(datacenter) else "true"
         generation = self._facade.generation
         if self._leader_header[0] != generation:  # `has_leader` may scan all members
             self._leader_header = (generation, "true" if self._facade.catalog.has_leader() else "false")

@@ -59,7 +59,7 @@ class QueryRoutes(Handlers):
         origin = (options.datacenter or catalog.datacenter).lower()
         listed = [one for one in failover.configured if one != origin]
         nearest_count = 0 if failover.configured else len(failover.ranking.nearest_to(origin))
-        is_certain = not failover.cut_off_reason(origin)
+        is_certain = not failover.partial_reason(origin)
         explanation: ConsulQueryExplanation = {
             "Query": _template(name, nearest_count, listed),
             "Index": 0,
@@ -83,7 +83,7 @@ class QueryRoutes(Handlers):
     def _select(self, request: Request, name: str, origin: str) -> Steps[Selection]:
         selection = yield from find(self._facade, Lookup(name, datacenter=origin, fails_over=True))
         if not selection.instances:
-            require_certainty(request, self._facade.catalog, selection.cut_off_reason)
+            require_certainty(request, self._facade.catalog, selection.partial_reason)
             failover = self._facade.failover
             for datacenter in (origin, *failover.configured) if failover.configured else (None,):
                 require_members(request, self._facade.catalog, datacenter)
@@ -109,7 +109,7 @@ class QueryRoutes(Handlers):
         self, request: Request, name: str, options: Options, selection: Selection, shown: list[Instance]
     ) -> Steps[Response]:
         yield from limit_repeats([one.node_checks for one in shown])
-        is_certain = not selection.cut_off_reason
+        is_certain = not selection.partial_reason
         fields = {
             "Service": name,
             "Nodes": JsonList(entry_shapes(shown, request.is_redacted)),

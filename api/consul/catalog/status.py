@@ -21,7 +21,9 @@ class StatusRoutes(Handlers):
         catalog = self._facade.catalog
         require_sync(request, catalog)
         datacenter = read_datacenter(catalog, query)
-        return json_response(request, "" if catalog.sync.is_partial_in(datacenter) else catalog.leader(datacenter))
+        return json_response(
+            request, "" if catalog.completeness.partial_reason(datacenter) else catalog.leader(datacenter)
+        )
 
     @operation(None, DC, PRETTY, answer=Texts)
     def peers(self, request: Request) -> Response:

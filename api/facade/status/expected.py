@@ -34,7 +34,7 @@ def apply_expectations(
         service = expectation.service
         for datacenter in filter(includes, expectation.datacenters):
             tally = tallies.setdefault(ServiceKey(service, datacenter), Tally(health))
-            tally.expect_here(is_partial=catalog.sync.is_partial_in(datacenter))
+            tally.expect_here(is_partial=bool(catalog.completeness.partial_reason(datacenter)))
         if expectation.where is Where.ANYWHERE:
             tallies[ServiceKey(service, ANYWHERE)] = yield from _count_everywhere(node, catalog, health, service)
         yield
@@ -71,5 +71,5 @@ def _count_everywhere(node: Node, catalog: CatalogView, health: HealthFilter, se
     tally.missing_tags = tuple(sorted(required - offered))
     tally.critical = 1 - tally.passing
     tally.expected = Expected.HERE
-    tally.is_in_doubt = catalog.sync.is_partial
+    tally.is_in_doubt = catalog.completeness.is_partial
     return tally

@@ -165,7 +165,8 @@ class ClusterStatus:
         if has_heard_a_peer or has_other_explanation:
             return False
         # A single silent peer may simply be down, unless this node already doubts its own connection.
-        silent_min = 1 if self._node.completeness.cut_off_reason else PEERS_MIN
+        has_doubts = self._node.is_partial and self._node.completeness.is_readable
+        silent_min = 1 if has_doubts else PEERS_MIN
         return len(responses.silent) >= silent_min
 
     def _disputed_names(self) -> dict[str, str]:

@@ -22,10 +22,10 @@ from shoal.protocol.ulid import MemberId
 class Aliases:
     """Follows the targets of alias checks. An empty node name means this node, an empty service ID the whole node."""
 
-    def __init__(self, catalog: Catalog, membership: Membership, sync: Completeness | None = None) -> None:
+    def __init__(self, catalog: Catalog, membership: Membership, completeness: Completeness | None = None) -> None:
         self._catalog = catalog
         self._membership = membership
-        self._sync = sync
+        self._completeness = completeness
         self._lock = trio.Lock()
         """Lets one alias per loop iteration read its checks: a single change can wake thousands of them."""
 
@@ -35,8 +35,8 @@ class Aliases:
         service_id = definition.alias_service
         topics = self._catalog.topics
         while True:
-            if self._sync is not None and self._find(node) != self._membership.own_id:
-                await self._sync.wait_readable()
+            if self._completeness is not None and self._find(node) != self._membership.own_id:
+                await self._completeness.wait_readable()
             async with self._lock:
                 report(mirror(definition, self.checks(node, service_id)))
             topic = self._topic(node, service_id)

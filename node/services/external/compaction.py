@@ -39,11 +39,11 @@ _log = logging.getLogger("shoal.catalog")
 class ExternalCompaction:
     """Keeps the entries and the horizons consistent."""
 
-    def __init__(self, entries: ExternalEntries, membership: Membership, sync: Completeness) -> None:
+    def __init__(self, entries: ExternalEntries, membership: Membership, completeness: Completeness) -> None:
         self._entries = entries
         self._horizons = entries.horizons
         self._membership = membership
-        self._sync = sync
+        self._completeness = completeness
 
     async def run(self) -> None:
         """Apply and make horizons until canceled."""
@@ -75,7 +75,7 @@ class ExternalCompaction:
         survivors = []
         for key in self._entries.keys():  # noqa: SIM118
             await yield_if_busy()
-            if self._sync.is_partial:
+            if self._completeness.is_partial:
                 return
             if (entry := self._entries.get(key)) is None or home_of(key, entry) != scope:
                 continue

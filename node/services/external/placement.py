@@ -61,7 +61,7 @@ class ExternalPlacement:
         registry: ExternalRegistry,
         catalog: Catalog,
         membership: Membership,
-        sync: Completeness,
+        completeness: Completeness,
         datacenter: str,
         expectations: ExpectationRegistry,
     ) -> None:
@@ -77,9 +77,11 @@ class ExternalPlacement:
         self._catalog = catalog
         self._entries = catalog.external
         self._membership = membership
-        self._sync = sync
+        self._completeness = completeness
         self._is_multi_site = store.load_is_multi_site()
-        self._rename = ExternalRename(store, registry, catalog, membership, sync, datacenter, self.lock, expectations)
+        self._rename = ExternalRename(
+            store, registry, catalog, membership, completeness, datacenter, self.lock, expectations
+        )
 
     # --- requests -------------------------------------------------------------------------------
 
@@ -116,8 +118,8 @@ class ExternalPlacement:
     def _needs_plain_keys(self) -> bool:
         self._record_datacenters()
         has_older_members = bool(older_members(self._membership, SCOPES_EXTERNAL_NODES))
-        if self._sync.is_partial:  # another datacenter may be using them without this node's knowledge
-            return len(self._datacenters()) <= 1 and has_older_members and self._sync.is_readable
+        if self._completeness.is_partial:  # another datacenter may be using them without this node's knowledge
+            return len(self._datacenters()) <= 1 and has_older_members and self._completeness.is_readable
         return not self._is_multi_site or has_older_members
 
     def _record_datacenters(self) -> None:
@@ -160,7 +162,7 @@ class ExternalPlacement:
                     await changed.wait()
                 else:
                     await self.consolidate()
-                    with trio.move_on_after(RECONCILE_INTERVAL_S if self._sync.is_partial else inf):
+                    with trio.move_on_after(RECONCILE_INTERVAL_S if self._completeness.is_partial else inf):
                         await changed.wait()
                 await trio.sleep(RECONCILE_INTERVAL_S)
 

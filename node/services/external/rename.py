@@ -52,7 +52,7 @@ class ExternalRename:
         registry: ExternalRegistry,
         catalog: Catalog,
         membership: Membership,
-        sync: Completeness,
+        completeness: Completeness,
         datacenter: str,
         lock: trio.Lock,
         expectations: ExpectationRegistry,
@@ -66,7 +66,7 @@ class ExternalRename:
         self._registry = registry
         self._catalog = catalog
         self._membership = membership
-        self._sync = sync
+        self._completeness = completeness
         self._datacenter = datacenter
         self._lock = lock
         self._expectations = expectations
@@ -117,10 +117,10 @@ class ExternalRename:
         """Act on a guess only if no member is known in that datacenter, not even one that has left."""
         while True:
             is_known = any(datacenter_of(member).lower() == self._former for member in self._membership)
-            if is_known and self._sync.is_readable:  # before that, the stored records may be outdated
+            if is_known and self._completeness.is_readable:  # before that, the stored records may be outdated
                 self._warn_of_staying("the member list has that datacenter")
                 return
-            if not self._sync.is_partial and await self._adopt():
+            if not self._completeness.is_partial and await self._adopt():
                 return
             await trio.sleep(RECONCILE_INTERVAL_S)
 
@@ -135,7 +135,7 @@ class ExternalRename:
         live: set[MemberId] = set()
         waited_s = 0.0
         while waited_s < RENAME_WINDOW_S:
-            if not self._sync.is_partial and not self._others_in(self._former):
+            if not self._completeness.is_partial and not self._others_in(self._former):
                 neighbors = self._others_in(self._datacenter.lower())
                 # `live` is from the previous pass. A member in it that is not in the new datacenter now may only be
                 # restarting, and return under the old name.

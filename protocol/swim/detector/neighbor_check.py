@@ -52,7 +52,7 @@ class NeighborCheck:
 
     def begin(self, now: float, id: MemberId, incarnation: int, confirmed: Confirmed) -> None:
         """Start a check, unless one is running."""
-        if self._context.datacenters.is_cut_off(id):
+        if self._context.datacenters.is_in_silent_datacenter(id):
             self._try_link(now, id)
         elif self._may_ping(id):
             self._ask_neighbors(now, id, incarnation, confirmed)

@@ -31,7 +31,7 @@ class Datacenters:
         """Return whether a member is in another datacenter than this node."""
         return self.is_enabled and self.name_of(id) != self.name_of(self._membership.own_id)
 
-    def is_cut_off(self, id: MemberId) -> bool:
+    def is_in_silent_datacenter(self, id: MemberId) -> bool:
         """Return whether a member is in another datacenter, in which this node takes nobody for alive."""
         return self.is_remote(id) and not self._find(self.name_of(id), Status.ALIVE)
 

@@ -121,7 +121,7 @@ class AlertCourier(Courier):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(super().run)
             while True:
-                await self._facade.catalog.sync.wait_changed()
+                await self._facade.catalog.completeness.wait_changed()
                 self._is_stale = True
                 self._queued.set()
 
@@ -153,13 +153,13 @@ class AlertCourier(Courier):
 
     def _update_isolation(self) -> None:
         """Follow this node's isolation. After a restart, a stored alert keeps firing until the view is complete."""
-        sync = self._facade.catalog.sync
-        if sync.is_isolated and not self._firing(ISOLATED_KEY):
+        completeness = self._facade.catalog.completeness
+        if completeness.is_isolated and not self._firing(ISOLATED_KEY):
             alert = Alert.of(self._facade.members.local(), self._facade.cluster_id)
             alert.labels["alertname"] = ISOLATED_ALERT_NAME
             alert.annotations["summary"] = f"Member {alert.labels['member']} is isolated from its cluster"
             self._put(ISOLATED_KEY, msgspec.json.encode(alert))
-        elif sync.is_readable and not sync.cut_off_reason:
+        elif not completeness.is_partial:
             self._resolve(ISOLATED_KEY)
 
     def _firing(self, id: str) -> Alert | None:
@@ -181,7 +181,7 @@ class AlertCourier(Courier):
             unlisted.discard(member.id)
             self._update(member)
             await yield_if_busy()
-        if facade.members.overview().counts[Status.ALIVE] <= 1 or facade.catalog.sync.is_partial:
+        if facade.members.overview().counts[Status.ALIVE] <= 1 or facade.catalog.completeness.is_partial:
             self._alone_at = trio.current_time()
         has_synced = trio.current_time() - self._alone_at >= SYNC_WAIT_S
         self._unlisted_names.clear()

@@ -118,9 +118,9 @@ async def test_local_alias_exists_even_if_its_target_does_not(client):
 
 
 async def test_partial_view_rules_no_target_out(client, monkeypatch):
-    sync = client.node.catalog.sync
+    completeness = client.node.catalog.completeness
     with monkeypatch.context() as patch:
-        patch.setattr(type(sync), "cut_off_reason", property(lambda _: "no peer responds"), raising=False)
+        patch.setattr(type(completeness), "partial_reason", lambda *_: "no peer responds")
         assert await client.lookup("db.corp.test") == "SERVFAIL"
         client.add("a", "10.0.0.1")
         assert await client.lookup("db.corp.test") == ["10.0.0.1", WEB]

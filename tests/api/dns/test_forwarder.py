@@ -261,9 +261,9 @@ async def test_repacked_srv_targets_are_not_compressed(client, upstream):
 
 
 async def test_outside_reverse_names_do_not_depend_on_the_cluster(client, upstream, monkeypatch):
-    upstream.records, sync = ["host.example.test."], client.node.catalog.sync
+    upstream.records, completeness = ["host.example.test."], client.node.catalog.completeness
     with monkeypatch.context() as patch:
-        patch.setattr(type(sync), "cut_off_reason", property(lambda _: "no peer responds"), raising=False)
+        patch.setattr(type(completeness), "partial_reason", lambda *_: "no peer responds")
         assert await client.lookup("none.service.consul") == "SERVFAIL"
         assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
     client.node.node.peer_feed.start(FirstSync.JOINING)

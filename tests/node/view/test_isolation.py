@@ -166,9 +166,13 @@ async def test_restarted_minority_doubts(monkeypatch, returned, is_peer_in_doubt
         view.change_member(number)
         view.publish(number, IN_DOUBT_KEY, b"\x01" if is_peer_in_doubt else b"")
     wait(view, 0, *returned)
-    assert not view.catalog.sync.is_readable, "a peer that has just started does not vouch for the others"
+    assert not view.catalog.completeness.is_readable, "a peer that has just started does not vouch for the others"
     wait(view, STRAGGLER_WAIT_S + 1, *returned)
-    assert (view.catalog.sync.is_readable, view.node.is_partial, view.node.is_isolated) == (True, is_partial, False)
+    assert (view.catalog.completeness.is_readable, view.node.is_partial, view.node.is_isolated) == (
+        True,
+        is_partial,
+        False,
+    )
     assert bool(view.node.membership.facts.get(identity(1).id, IN_DOUBT_KEY).value) == is_partial
     wait(view, 45)
     assert not view.node.is_partial

@@ -35,7 +35,7 @@ def queries_never_return_home(patch):
 
 
 def queries_never_doubt(patch):
-    patch(Failover, "cut_off_reason", lambda *_: "")
+    patch(Failover, "partial_reason", lambda *_: "")
 
 
 def every_datacenter_is_doubted(patch):
