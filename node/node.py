@@ -99,7 +99,6 @@ class Node:
         self.member_list = components.member_list
         self.completeness = components.completeness
         self.peer_feed = components.peer_feed
-        self.missing_peers = components.missing_peers
         self.catalog = components.catalog
         self.services = components.services
         self.external = components.external
@@ -449,7 +448,7 @@ class Node:
             id, name = member.id, member.name
             self.loss_marks.retire_member(id, is_pruned=prune)
             self.member_list.force_leave(member, prune=prune)
-        elif (reaped := self.missing_peers.find(node)) is not None:
+        elif (reaped := self.completeness.find_missing(node)) is not None:
             id, name = reaped.id, reaped.name
             self.peer_feed.dismiss(id)
             if prune:

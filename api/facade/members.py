@@ -126,14 +126,14 @@ class Members:
 
     def is_awaited(self, text: str) -> bool:
         """Return whether a name or ID is that of a missing member that is not shown yet, or has been reaped."""
-        is_known = self._list.find(text) is not None or self._node.missing_peers.find(text) is not None
+        is_known = self._list.find(text) is not None or self._node.completeness.find_missing(text) is not None
         return is_known and self.find(text) is None
 
     def datacenter_of(self, name: str) -> str | None:
         """Return the datacenter of the listed or missing member that has exactly this name."""
         if (listed := self.named(name)) is not None:
             return listed.datacenter
-        missing = self._node.missing_peers.find(name)
+        missing = self._node.completeness.find_missing(name)
         if missing is None or name not in (missing.name, suffixed_name(missing)):
             return None
         return datacenter_of(missing)

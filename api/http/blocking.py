@@ -73,31 +73,24 @@ def require_contact(request: Request, catalog: CatalogView, datacenter: str | No
     require_certainty(request, catalog, catalog.completeness.partial_reason(datacenter))
 
 
-def require_certainty(request: Request, catalog: CatalogView, reason: str) -> None:
-    """Like `require_contact`, given the `partial_reason` of a lookup."""
-    if reason:
-        _wait_or_fail(request, catalog, f"{reason}, and nothing in its partial view matches")
-
-
-def require_members(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
-    """Return unless lists fail. The Consul and Nomad APIs call it for a list of services or an empty result.
+def require_listable(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
+    """Like `require_contact`, for a list of services or an empty result of the Consul and Nomad APIs.
 
     `?stale` and `?cached` are no exceptions. A Consul client without servers fails a stale read too. It serves a cached
     result only if it has one from before the outage, which is what the caller already has.
-
-    Raises:
-        MustWait, Problem: as `require_contact` does.
     """
     if reason := catalog.completeness.unlistable_reason(datacenter):
-        _wait_or_fail(request, catalog, reason)
+        wait_or_fail(request, catalog, reason)
 
 
-def reject_guess(request: Request, catalog: CatalogView) -> NoReturn:
-    """Raise as `require_members` does, for a result that was built while lists failed."""
-    _wait_or_fail(request, catalog, "this node may be cut off from its cluster, so the failed members may be alive")
+def require_certainty(request: Request, catalog: CatalogView, reason: str) -> None:
+    """Like `require_contact`, given the `partial_reason` of a lookup."""
+    if reason:
+        wait_or_fail(request, catalog, f"{reason}, and nothing in its partial view matches")
 
 
-def _wait_or_fail(request: Request, catalog: CatalogView, reason: str) -> NoReturn:
+def wait_or_fail(request: Request, catalog: CatalogView, reason: str) -> NoReturn:
+    """Raise as `require_contact` does."""
     wait_for_returned_peers(request, catalog)
     raise _unavailable(request, reason)
 

@@ -120,10 +120,8 @@ class EventBuffer:
     def _read(self, node: CatalogNode, before: _Reported) -> _Reported:
         catalog = self._facade.catalog
         index = catalog.index(TopicWatch("node", node.name))
-        is_guess = (
-            node.is_failed and catalog.is_unconfirmed(node.member_id) and catalog.completeness.unlistable_reason()
-        )
-        if index == before.index or is_guess:
+        is_in_doubt = node.is_failed and catalog.is_unconfirmed(node.member_id)
+        if index == before.index or (is_in_doubt and catalog.completeness.unlistable_reason()):
             return before
         rows = (registration(node, service) for service in available(catalog, node, catalog.services_of(node)))
         member = None if node.is_external else self._facade.members.named(node.name)

@@ -20,7 +20,7 @@ from shoal.api.http.blocking import (
     index_of,
     require_change,
     require_contact,
-    require_members,
+    require_listable,
     require_sync,
 )
 from shoal.api.http.cache import ResponseCache
@@ -73,11 +73,11 @@ class ServiceRoutes(Handlers):
     def list(self, request: Request) -> Steps[Response]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
-        require_members(request, self._facade.catalog)
+        require_listable(request, self._facade.catalog)
 
         def build() -> Steps[Built]:
             tags = yield from self._tags_in(query)
-            require_members(request, self._facade.catalog)  # it may have been cut off between two steps
+            require_listable(request, self._facade.catalog)  # it may have been cut off between two steps
             if not (tags and _is_default_namespace(query)):
                 return [], ""
             named = yield from tags.in_order()
@@ -176,7 +176,7 @@ class ServiceRoutes(Handlers):
             )
             if is_lookup and body.rstrip() == b"[]":
                 require_contact(request, catalog)
-                require_members(request, catalog)
+                require_listable(request, catalog)
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),

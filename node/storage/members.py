@@ -71,12 +71,6 @@ class ClockReading(msgspec.Struct, frozen=True):
         """Read the machine's clocks."""
         return cls(at, wall_time(), boot_id(), current_host().uptime_s(), tuple(gaps), doubted_since)
 
-    def earlier_by(self, seconds: float) -> Self:
-        """Return the reading of an earlier moment."""
-        return msgspec.structs.replace(
-            self, at=self.at - seconds, unix_time=self.unix_time - seconds, uptime_s=self.uptime_s - seconds
-        )
-
     def is_from_this_boot(self) -> bool:
         """Return whether the machine's uptime can measure the age of the reading."""
         return boot_id() == self.boot_id and current_host().uptime_s() >= self.uptime_s

@@ -74,7 +74,6 @@ class State:
         self.left = own.left
         self.left_behind = store.load_left_behind()
         """The peers that this node had when it last left, or None if they are unknown."""
-        self.alone_since = store.load_alone_since()
         self.is_founder = store.load_is_founder()
         self.tag_changes: dict[str, str | None] = dict(own.tag_changes)
         self._configured_tags = store.load_configured_tags()
@@ -185,7 +184,6 @@ class State:
 
     def put_alone_since(self, moment: ClockReading | None) -> None:
         """Queue when this node found itself alone for no known reason, or None if it has contact again."""
-        self.alone_since = moment
         self.store.put_meta("alone_since", None if moment is None else msgspec.json.encode(moment))
         self.write_soon()
 

@@ -14,7 +14,4 @@ Read `protocol.swim.peer_table` first. It is the state machine that this package
     fact_count          publishes what peers need in order to judge their own views
     member_list         stores the members, and remembers them after a restart
     entry               combines a member's stored history with what the engine knows
-    missing_peers       finds a peer in doubt by name, even after it has been reaped
-    witnesses           finds the remembered members that the cluster has removed, using missing_fact and gaps
-    datacenter_links    measures whether this node can reach each other datacenter
 """

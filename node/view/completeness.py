@@ -25,11 +25,14 @@ from typing import Final
 
 import trio
 
+from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
-from shoal.node.view.datacenters import Trust
+from shoal.node.view.datacenters import PeerDatacenters
 from shoal.node.view.fact_count import Doubt
 from shoal.node.view.list_guard import ListGuard
 from shoal.node.view.member_list import MemberList
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.name_index import NameIndex
 from shoal.protocol.swim.peer_table import View
 from shoal.protocol.ulid import MemberId, format_ulid
 
@@ -55,18 +58,21 @@ class CatalogUnavailable(TimeoutError):
 class Completeness:
     """The node's `View`. It is complete until its `PeerFeed` starts."""
 
-    def __init__(self, driver: Driver, members: MemberList, list_guard: ListGuard, on_change: OnChange) -> None:
+    def __init__(
+        self, driver: Driver, members: MemberList, state: State, grace_s: float | None, on_change: OnChange
+    ) -> None:
         self.view = View.COMPLETE
-        self.list_guard = list_guard
         self._driver = driver
         self._context = driver.engine.context
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
         self._members = members
-        self._trusted_datacenters: frozenset[str] = frozenset()
+        self.datacenters = PeerDatacenters(self._peers)
+        self.list_guard = ListGuard(driver, members, state, grace_s)
+        self._trusted: frozenset[str] | None = None
+        """The lowercase datacenters for which an empty result is true, or None for all."""
         self._on_change = on_change
         self._reported = self._summarize(Doubt.NONE)
-        self._reported_trust = self._trust
         self._changed = trio.Event()
 
     @property
@@ -80,13 +86,16 @@ class Completeness:
         """Return why an empty result is an error. It covers one datacenter, in any case, or by default all."""
         if reason := self.unreadable_reason:
             return reason
-        if self.view is View.COMPLETE or (datacenter is not None and datacenter.lower() in self._trusted_datacenters):
+        if self.view is View.COMPLETE or (datacenter is not None and datacenter.lower() in (self._trusted or ())):
             return ""
         return CATALOG_FULL if self.view is View.PARTIAL and self._membership.facts.is_full else _REASONS[self.view]
 
     def unlistable_reason(self, datacenter: str | None = None) -> str:
         """Return why a list of services is an error, even if it is not empty."""
-        if not self.list_guard.fails(datacenter):
+        if not self.list_guard.is_failing:
+            return self.unreadable_reason
+        # A site that loses its uplink has all of its own members, and goes on listing their services.
+        if datacenter is not None and not self.datacenters.may_lack(datacenter, self.list_guard.absent()):
             return self.unreadable_reason
         return self.partial_reason() or _REASONS[View.PARTIAL]
 
@@ -104,12 +113,6 @@ class Completeness:
     def is_isolated(self) -> bool:
         """Whether this node is probably cut off from its cluster."""
         return self.view is View.ISOLATED
-
-    @property
-    def _trust(self) -> Trust:
-        if not self.is_readable:
-            return Trust()
-        return Trust(is_complete=not self.is_partial, datacenters=self._trusted_datacenters)
 
     def require_membership(self) -> None:
         """Check that a write of one of the cluster's records can reach the cluster, now or after a reconnection.
@@ -147,6 +150,14 @@ class Completeness:
     def missing(self) -> list[MemberId]:
         """Return the peers in doubt. Those of a large loss may have been reaped."""
         return self._peers.doubted()
+
+    def find_missing(self, text: str) -> Member | None:
+        """Find a peer in doubt by any name that the member list would accept, even after it has been reaped."""
+        missing = {one.id: one for one in map(self.datacenters.last_known.get, self.missing()) if one is not None}
+        names = NameIndex()
+        for member in missing.values():
+            names.add(member.name, member.id, live=False)
+        return names.find(text, missing.get)
 
     def name_of(self, id: MemberId) -> str:
         """Return the name of a peer in doubt."""
@@ -190,29 +201,27 @@ class Completeness:
 
     def report(self, view: View, trusted_datacenters: frozenset[str], doubt: Doubt) -> bool:
         """Take the result of the `PeerFeed`. If it differs from the last one, wake the readers and return true."""
-        before = self.view
+        view_before, trusted_before = self.view, self._trusted
         self.view = view
-        self._trusted_datacenters = trusted_datacenters
+        self._trusted = None if view is View.COMPLETE else trusted_datacenters
+        if self.unreadable_reason:
+            self._trusted = frozenset()
         self.list_guard.update(view)
         summary = self._summarize(doubt)
         if summary == self._reported:
             return False
         self._reported = summary
-        _log_change(before, view)
+        _log_change(view_before, view)
         self._changed.set()
         self._changed = trio.Event()
-        self._report_change()
+        both = (trusted_before, self._trusted)
+        self._on_change(lambda datacenter: all(trusted is None or datacenter in trusted for trusted in both))
         return True
 
     def _summarize(self, doubt: Doubt) -> tuple[object, ...]:
         peers = self._peers
-        doubts = (peers.doubted_count, doubt, self._trusted_datacenters, self.list_guard.is_failing)
+        doubts = (peers.doubted_count, doubt, self._trusted, self.list_guard.is_failing)
         return self.view, peers.first_sync, peers.is_provisional, doubts, self._context.standing.is_exiting
-
-    def _report_change(self) -> None:
-        before = self._reported_trust
-        after = self._reported_trust = self._trust
-        self._on_change(lambda datacenter: before.covers(datacenter) and after.covers(datacenter))
 
 
 def _log_change(before: View, view: View) -> None:

@@ -8,11 +8,9 @@ A datacenter is therefore *trusted* if it has a live member, and no member whose
 in doubt. A node that has not found its cluster trusts none, because it does not know who their members are.
 """
 
-from dataclasses import dataclass
-
 from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import AWAITED, GONE, PRESENT, SILENT, PeerTable, View
+from shoal.protocol.swim.peer_table import GONE, PRESENT, SILENT, PeerTable, View
 from shoal.protocol.ulid import MemberId
 
 
@@ -21,38 +19,27 @@ def datacenter_of(member: Member) -> str:
     return datacenter_in(member.record)
 
 
-@dataclass(frozen=True, slots=True)
-class Trust:
-    """The datacenters for which an empty result is true: all of them in a complete view, or else the named ones."""
-
-    is_complete: bool = False
-    datacenters: frozenset[str] = frozenset()
-
-    def covers(self, datacenter: str) -> bool:
-        """Return whether a datacenter is trusted, given its lowercase name."""
-        return self.is_complete or datacenter in self.datacenters
-
-
 class PeerDatacenters:
-    """The lowercase datacenter of each peer in the `PeerTable`. A lost peer stays there after it is reaped."""
+    """The last entry and the lowercase datacenter of each peer. A lost peer keeps both after it is reaped."""
 
     def __init__(self, peers: PeerTable) -> None:
         self._peers = peers
+        self.last_known: dict[MemberId, Member] = {}
         self._names: dict[MemberId, str] = {}
 
     def update(self, id: MemberId, member: Member | None) -> None:
         """Record a change to a peer. `member` is None if it is no longer listed."""
         if member is not None:
+            self.last_known[id] = member
             self._names[id] = datacenter_of(member).lower()
         elif self._peers.state(id) is GONE:
+            self.last_known.pop(id, None)
             self._names.pop(id, None)
 
-    def awaits_only_others(self, local: Member | None) -> bool:
-        """Return whether some peers are awaited, and all of them are known to be in other datacenters."""
-        if local is None or not self._peers.knows_cluster:
-            return False
-        awaited = set(map(self._names.get, self._peers.ids(AWAITED)))
-        return bool(awaited) and awaited.isdisjoint((None, datacenter_of(local).lower()))
+    def may_lack(self, datacenter: str, absent: list[MemberId]) -> bool:
+        """Return whether a datacenter may have any of these peers, or members that this node has yet to find."""
+        names = set(map(self._names.get, absent))
+        return not self._peers.knows_cluster or None in names or datacenter.lower() in names
 
     def trusted(self, now: float, view: View, local: Member | None) -> frozenset[str]:
         """Return the datacenters of a partial view that have a live member, and none in doubt."""

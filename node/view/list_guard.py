@@ -22,7 +22,6 @@ from typing import Final
 from shoal.node.storage.members import ClockReading
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
-from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.swim.peer_table import ARRIVING, AWAITED, LIVE, LOAD_WAIT_S_MAX, PRESENT, SILENT, FirstSync, View
 from shoal.protocol.ulid import MemberId
@@ -47,7 +46,7 @@ class ListGuard:
         self._state = state
         self._grace_s = self._peers.doubt_s if grace_s is None else grace_s
         self._return_s = RETURN_INTERVALS * driver.engine.context.settings.probe_interval_s
-        stored = state.alone_since
+        stored = state.store.load_alone_since()
         self.alone_since = None if stored is None else driver.now - stored.age_s()
         """When this node found itself alone for no known reason, if it has had no contact since."""
         self._grace_until = -inf
@@ -55,21 +54,10 @@ class ListGuard:
         self.is_failing = False
         """Whether the list of some datacenter is an error."""
 
-    def fails(self, datacenter: str | None) -> bool:
-        """Return whether the list of a datacenter is an error. None stands for a list of all datacenters.
-
-        A site that loses its uplink has all of its own members, and goes on listing their services.
-        """
-        if not self.is_failing:
-            return False
-        if datacenter is None or not self._peers.knows_cluster:
-            return True
-        absent = self._peers.ids(*PRESENT, SILENT) if self._peers.is_cut_off else self._peers.doubted()
-        for member in map(self._members.known, (*absent, *self._lost_before_restart())):
-            # A member that has been reaped may have been in any datacenter.
-            if member is None or datacenter_of(member).lower() == datacenter.lower():
-                return True
-        return False
+    def absent(self) -> list[MemberId]:
+        """Return the peers whose services a list may lack or misjudge."""
+        unheard = self._peers.ids(*PRESENT, SILENT) if self._peers.is_cut_off else self._peers.doubted()
+        return unheard + self._lost_before_restart()
 
     @property
     def next_deadline(self) -> float:
@@ -83,35 +71,25 @@ class ListGuard:
         is_alone = peers.is_cut_off or peers.is_provisional or self._membership.live_count <= 1
         # A contact counts once it has brought some services, or at once if the catalog has no room for them.
         has_services_of_peers = peers.count(LIVE, ARRIVING) or self._membership.facts.is_full
-        if is_alone:
-            self._handle_alone(view)
+        now = self._driver.now
+        if is_alone and view is View.COMPLETE and not self._lost_before_restart():  # the reason is known
+            self._grace_until = -inf
+        elif is_alone:
+            if self.alone_since is None:
+                self.alone_since = now
+                self._state.put_alone_since(ClockReading.take(now))
+            self._grace_until = self.alone_since + self._grace_s
         elif has_services_of_peers:
-            self._handle_contact(view)
+            if self.alone_since is not None:
+                self.alone_since = None
+                self._state.put_alone_since(None)
+            self._grace_until = -inf if view is View.COMPLETE else min(self._grace_until, now + self._return_s)
         self._follow_load(view)
 
         was_failing = self.is_failing
-        self.is_failing = self._driver.now < max(self._grace_until, self._load_until)
+        self.is_failing = now < max(self._grace_until, self._load_until)
         if was_failing and not self.is_failing and is_alone and self._grace_until > -inf:
             _log.warning("this node is still alone after isolation_grace, and now lists only the services that it has")
-
-    def _handle_alone(self, view: View) -> None:
-        if view is View.COMPLETE and not self._lost_before_restart():
-            self._grace_until = -inf
-            return
-        now = self._driver.now
-        if self.alone_since is None:
-            self.alone_since = now
-        self._grace_until = self.alone_since + self._grace_s
-        # Every start begins alone. Only one that finds nobody in time is worth a write.
-        if view is not View.WAITING and self._state.alone_since is None:
-            self._state.put_alone_since(ClockReading.take(now).earlier_by(now - self.alone_since))
-
-    def _handle_contact(self, view: View) -> None:
-        self.alone_since = None
-        if self._state.alone_since is not None:
-            self._state.put_alone_since(None)
-        ends_at = -inf if view is View.COMPLETE else self._driver.now + self._return_s
-        self._grace_until = min(self._grace_until, ends_at)
 
     def _lost_before_restart(self) -> list[MemberId]:
         """Return the remembered members whose silence left this node alone. They count even in a complete view.

@@ -31,7 +31,7 @@ import trio
 
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.completeness import Completeness
-from shoal.node.view.datacenters import PeerDatacenters
+from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
 from shoal.node.view.missing_fact import MISSING_KEY
@@ -83,7 +83,7 @@ class PeerFeed:
         self.members = members
         self._counts = FactCounts(driver)
         self.witnesses = Witnesses(driver, members, self._counts)
-        self._datacenters = PeerDatacenters(self._peers)
+        self._datacenters = completeness.datacenters
         self._timer = trio.CancelScope()
         # An error in a core handler ends the node, which could otherwise serve a wrong view as complete.
         driver.subscribe(self._on_changed, Changed, is_core=True)
@@ -383,9 +383,10 @@ class PeerFeed:
 
     def _awaits_only_silent_datacenters(self, local: Member | None) -> bool:
         """Return whether holding reads would only delay the local ones. The facts of a live peer are on their way."""
-        if any(member.status is Status.ALIVE for member in self._listed(AWAITED)):
+        awaited = self._peers.ids(AWAITED)
+        if local is None or not awaited or any(member.status is Status.ALIVE for member in self._listed(AWAITED)):
             return False
-        return self._datacenters.awaits_only_others(local)
+        return not self._datacenters.may_lack(datacenter_of(local), awaited)
 
     def _publish_doubt(self) -> None:
         if self._counts.publish_doubt(self._doubt):

@@ -26,12 +26,12 @@ from shoal.api.http.auth import Access
 from shoal.api.http.blocking import (
     build_with_backoff,
     index_of,
-    reject_guess,
     require_change,
     require_contact,
     require_delay,
-    require_members,
+    require_listable,
     require_sync,
+    wait_or_fail,
 )
 from shoal.api.http.cache import RECENT_S, ResponseCache
 from shoal.api.http.encoding import write_json
@@ -112,8 +112,6 @@ class Content:
     version: tuple[float, ...] = ()
     """The index, and whatever else the body depends on."""
     reuse_until: float = -inf
-    is_guess: bool = False
-    """Whether it must not be served, because its instances may only seem to have failed."""
     _header_values: tuple[str, bool] | None = None
     _response: Response | None = None
 
@@ -168,7 +166,7 @@ class Lister(Handlers):
             is_shown = self._access.shows(request)
             require_sync(request, self._facade.catalog)
             if listing.covers is Covers.ALL_SERVICES:
-                require_members(request, self._facade.catalog, options.datacenter)
+                require_listable(request, self._facade.catalog, options.datacenter)
             watches = [watch.within(options.datacenter) for watch in listing.watches]
             require_change(request, self._facade.catalog, watches, options.index, options.wait_s)
             return self._respond(request, listing, watches, options, is_shown)
@@ -182,10 +180,13 @@ class Lister(Handlers):
         index = index_of(self._facade.catalog, watches)
         if not is_shown:
             # The hidden result is an empty one. The error does not depend on what is hidden, so it reveals nothing.
-            require_members(request, self._facade.catalog, options.datacenter)
+            require_listable(request, self._facade.catalog, options.datacenter)
             content = yield from Content.of(listing.hidden, index, options.is_pretty)
         elif listing.key:
+            # Members may return or fail between two steps, so the check is made on both sides of the build.
+            yield from self._reject_guess(request, listing, options)
             content = yield from self._find_or_build(request, listing, options, index)
+            yield from self._reject_guess(request, listing, options)
             self._require_certain(request, listing, options, content)
         else:
             content = yield from self._build(listing, options, index)
@@ -195,13 +196,11 @@ class Lister(Handlers):
     def _require_certain(self, request: Request, listing: Listing, options: Options, content: Content) -> None:
         """Raise unless a result can be trusted. The view may have changed since it was built."""
         catalog = self._facade.catalog
-        if content.is_guess:
-            reject_guess(request, catalog)
         is_list = listing.covers is Covers.ALL_SERVICES
         if content.is_empty and not is_list:
             require_contact(request, catalog, options.datacenter)
         if content.is_empty or is_list:
-            require_members(request, catalog, options.datacenter)
+            require_listable(request, catalog, options.datacenter)
 
     def _find_or_build(self, request: Request, listing: Listing, options: Options, index: int) -> Steps[Content]:
         """Return the current content, or an earlier one that is large, recent and still new to this watcher."""
@@ -216,8 +215,6 @@ class Lister(Handlers):
             )
         if listing.shows_checks:
             version += (self._facade.services.result_count,)
-        if self._may_guess(listing, options):
-            version += (True,)
         cached = self._cache.find(key, None)
         if cached is not None and cached.version == version:
             return cached
@@ -231,36 +228,27 @@ class Lister(Handlers):
         content = yield from build_with_backoff(request, self._backoff, key, version, wait_s, steps)
         content.version = version
         size = len(content.body)
-        if size >= LARGE_SIZE and not content.is_guess:
+        if size >= LARGE_SIZE:
             share = min(1.0, size / (FULL_REUSE_FACTOR * LARGE_SIZE))
             content.reuse_until = trio.current_time() + share * size * REUSE_S_PER_BYTE
         self._cache.keep(key, None, content, size + len(options.filter_text))
         return content
 
     def _build(self, listing: Listing, options: Options, index: int) -> Steps[Content]:
-        # Members may return or fail between two steps, so the check is made on both sides of the build.
-        was_guess = yield from self._is_guess(listing, options)
-        directory = Directory(self._facade, options)
-        content = yield from Content.of(listing.build(directory), index, options.is_pretty)
-        content.is_guess = was_guess or (yield from self._is_guess(listing, options))
-        return content
+        return (yield from Content.of(listing.build(Directory(self._facade, options)), index, options.is_pretty))
 
-    def _may_guess(self, listing: Listing, options: Options) -> bool:
-        if listing.covers is not Covers.INSTANCES:
-            return False
-        return bool(self._facade.catalog.completeness.unlistable_reason(options.datacenter))
-
-    def _is_guess(self, listing: Listing, options: Options) -> Steps[bool]:
-        """Return whether a result has only instances on failed members, and some of those failures are in doubt."""
+    def _reject_guess(self, request: Request, listing: Listing, options: Options) -> Steps[None]:
+        """While lists fail, so does a result that has only instances on failed members, of which some are in doubt."""
+        catalog = self._facade.catalog
 
         def is_in_doubt(node: CatalogNode) -> bool:
-            return node.is_failed and self._facade.catalog.is_unconfirmed(node.member_id)
+            return node.is_failed and catalog.is_unconfirmed(node.member_id)
 
-        if not self._may_guess(listing, options):
-            return False
-        if (yield from self._has_result(listing, options, lambda node: not node.is_failed)):
-            return False
-        return (yield from self._has_result(listing, options, is_in_doubt))
+        reason = listing.covers is Covers.INSTANCES and catalog.completeness.unlistable_reason(options.datacenter)
+        if not reason or (yield from self._has_result(listing, options, lambda node: not node.is_failed)):
+            return
+        if (yield from self._has_result(listing, options, is_in_doubt)):
+            wait_or_fail(request, catalog, reason)
 
     def _has_result(self, listing: Listing, options: Options, only: NodeFilter) -> Steps[bool]:
         """Return whether some nodes have a part in a result. Filters run during encoding, so that takes a build."""

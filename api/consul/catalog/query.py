@@ -16,7 +16,7 @@ from shoal.api.facade.failover import Selection
 from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import Instance, limit_repeats
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_certainty, require_members, require_sync
+from shoal.api.http.blocking import require_certainty, require_listable, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
@@ -72,7 +72,7 @@ class QueryRoutes(Handlers):
     def _respond(self, request: Request, name: str, options: Options, is_shown: bool) -> Steps[Response]:
         limit = _read_limit(options.query)
         if not is_shown:
-            require_members(request, self._facade.catalog, options.datacenter)
+            require_listable(request, self._facade.catalog, options.datacenter)
         if _wants_mesh(options.query) or not is_shown:
             selection = yield from self._facade.failover.select((), options.datacenter)
         else:
@@ -86,7 +86,7 @@ class QueryRoutes(Handlers):
             require_certainty(request, self._facade.catalog, selection.partial_reason)
             failover = self._facade.failover
             for datacenter in (origin, *failover.configured) if failover.configured else (None,):
-                require_members(request, self._facade.catalog, datacenter)
+                require_listable(request, self._facade.catalog, datacenter)
         return selection
 
     def _ordered(self, request: Request, instances: list[Instance], near: str | None) -> Steps[list[Instance]]:

@@ -112,7 +112,7 @@ async def _expect_missing(lost, *machines):
 async def _expect_no_denial(lost, machine):
     for _ in range(BOOT_S * 4):
         assert machine.node.is_partial
-        assert machine.node.missing_peers.find(lost.name)
+        assert machine.node.completeness.find_missing(lost.name)
         await trio.sleep(0.25)
 
 
