@@ -15,7 +15,6 @@ from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import format_host_port, is_loopback, pack_host
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
-from shoal.protocol.status import Status
 
 
 class Target(NamedTuple):
@@ -36,16 +35,11 @@ class AgentTargets:
 def incomplete_reason(facade: Facade) -> str:
     """Say why this node may lack targets that it listed before. Return an empty string if it has them all.
 
-    Isolation alone is no reason: the node keeps the members that it lost as failed. Nor is anything else once the node
-    has been alone for `isolation_grace`, or Prometheus would never get a new target.
+    Isolation alone is no reason: the node keeps the members that it lost as failed.
     """
     completeness = facade.catalog.completeness
-    if reason := facade.away_reason or completeness.unreadable_reason:
-        return reason
-    missing = completeness.missing()
-    has_all = bool(missing) and all(map(facade.catalog.lists_as_failed, missing))
-    carries_on_alone = facade.members.overview().counts[Status.ALIVE] <= 1 and not completeness.unlistable_reason()
-    return "" if has_all or carries_on_alone else completeness.partial_reason()
+    has_all = completeness.missing() and all(map(facade.catalog.lists_as_failed, completeness.missing()))
+    return facade.away_reason or (completeness.unreadable_reason if has_all else completeness.partial_reason())
 
 
 def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:

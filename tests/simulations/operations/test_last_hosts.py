@@ -80,7 +80,6 @@ async def test_survivor_is_right_again_in_time(cluster, size, bound_s, has_servi
     survivor.services.append("new")
     await trio.sleep(1)
     assert await has_routes(survivor, routes_to(survivor))
-    assert (await survivor.http("/v1/cluster/targets?service=new")).status == 200
     assert (await survivor.dig("svc-n1.service.consul")).rcode == "SERVFAIL", "it is still isolated"
     assert (await survivor.consul("/v1/health/service/svc-n1")).status == 500
 
