@@ -8,7 +8,7 @@ from tests.support.http import request
 
 
 @contextmanager
-def backend(name):
+def backend(name, address="127.0.0.1"):
     """Serve `name` at every path; yield the port."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -20,7 +20,7 @@ def backend(name):
         def log_message(self, *_):
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with ThreadingHTTPServer((address, 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         try:
             yield server.server_port
@@ -28,10 +28,10 @@ def backend(name):
             server.shutdown()
 
 
-def routed_to(port):
+def routed_to(port, path="/"):
     """Return the name of the backend that responded, or else the status; 0 if the load balancer is not listening."""
     try:
-        reply = request(port, "GET", "/", timeout_s=10)
+        reply = request(port, "GET", path, timeout_s=10)
     except OSError:
         return 0
     return reply.text if reply.status == 200 else reply.status

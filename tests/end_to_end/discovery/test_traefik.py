@@ -2,9 +2,7 @@
 
 import json
 import signal
-import threading
 import time
-from collections import Counter
 from contextlib import ExitStack, contextmanager
 
 import pytest
@@ -12,71 +10,19 @@ import pytest
 from shoal.simulations.processes.port_block import free_port
 from tests.clients.client_process import find_program
 from tests.end_to_end.discovery.backends import backend, routed_to
-from tests.support.consul_cluster import consul, consul_port, print_figure, put, running_consul_cluster
+from tests.end_to_end.discovery.load_balancer import MODES, PROVIDERS, offer, traefik, traffic
+from tests.support.consul_cluster import consul, print_figure, put, running_consul_cluster
 from tests.support.effort import long_except
 from tests.support.polling import wait_until
-from tests.support.programs import running
 
 pytestmark = pytest.mark.end_to_end
 
-PROVIDERS = {
-    "consul-poll": ("consulcatalog", "refreshinterval=200ms"),
-    "consul-watch": ("consulcatalog", "watch=true"),
-    "nomad-poll": ("nomad", "refreshinterval=200ms"),
-    "nomad-watch": ("nomad", "watch=true"),
-}
-MODES = {
-    **PROVIDERS,
-    "consul-stale": ("consulcatalog", "refreshinterval=200ms", "stale=true"),
-    "consul-cache": ("consulcatalog", "refreshinterval=200ms", "cache=true"),
-}
-TAGS = ["traefik.enable=true", "traefik.http.routers.web.rule=PathPrefix(`/`)"]
 PAUSE_S = 9.0
 """The restarted agent gives up on its paused peers after about 4 s, and Traefik then queries its partial view."""
 CUT_S = 4.0
 """How long a cut lasts after the agent has declared its peers failed."""
 REACTION_S = 1.0
 """Time for Traefik to poll and to apply a new configuration."""
-
-
-@contextmanager
-def traefik(provider, agent, directory, token=""):
-    """Run Traefik against an agent; yield the port of its entry point."""
-    (name, *options), port = MODES[provider], free_port()
-    if token:
-        options.append(f"endpoint.token={token}")
-    address = agent.url if name == "nomad" else f"127.0.0.1:{consul_port(agent)}"
-    command = [
-        *(find_program("traefik"), "--global.checknewversion=false", "--global.sendanonymoususage=false"),
-        *(f"--entrypoints.web.address=127.0.0.1:{port}", "--providers.providersthrottleduration=10ms"),
-        *(f"--providers.{name}.{one}" for one in (*options, f"endpoint.address={address}", "exposedbydefault=false")),
-    ]
-    with running(command, log=directory / f"traefik-{provider}.log", cwd=directory):
-        yield port
-
-
-@contextmanager
-def traffic(port):
-    """Send requests for as long as the block lasts; yield the count of each result."""
-    seen, stop = Counter(), threading.Event()
-
-    def send():
-        while not stop.wait(0.02):
-            seen[routed_to(port)] += 1
-
-    thread = threading.Thread(target=send)
-    thread.start()
-    try:
-        yield seen
-    finally:
-        stop.set()
-        thread.join()
-
-
-def offer(agent, port, **params):
-    """Register an instance. It needs a check: Traefik's Consul watch sees only service names, tags and checks."""
-    service = {"Name": "web", "Address": "127.0.0.1", "Port": port, "Tags": TAGS}
-    put(agent, "agent/service/register", {**service, "Check": {"TTL": "600s", "Status": "passing"}}, **params)
 
 
 @pytest.mark.parametrize("provider", long_except(PROVIDERS, "nomad-watch"))
