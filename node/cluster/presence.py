@@ -27,6 +27,7 @@ from shoal.node.storage.state import State
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import NOT_SYNCED, STOPPING
+from shoal.node.view.member_list import MemberList
 from shoal.node.view.peer_feed import PeerFeed
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import IN_CLEAR, Refusal
@@ -51,6 +52,7 @@ class Presence:
         state: State,
         config: Config,
         dialer: Dialer,
+        members: MemberList,
         peer_feed: PeerFeed,
         refusals: ContactRefusals,
     ) -> None:
@@ -64,7 +66,7 @@ class Presence:
         self._dialer = dialer
         self._peer_feed = peer_feed
         self._completeness = peer_feed.completeness
-        self._members = peer_feed.members
+        self._members = members
         self._refusals = refusals
         self._was_ready = False
         self._leave_ended = trio.Event()
@@ -175,7 +177,7 @@ class Presence:
     def start_catalog_sync(self) -> None:
         """Delay cluster-wide reads until the first sync, unless this node is meant to be alone."""
         is_out = self.away_reason or self.seeds.is_paused
-        expects_cluster = self.choose_seeds() or self.discovery or self._members.has_former_peers
+        expects_cluster = self.choose_seeds() or self.discovery or self._state.has_former_peers
         self.seeds.rejections.ignored = self._harmless_refusals()
         if expects_cluster and not is_out and not self._members.is_restored:
             self._start_joining(is_provisional=bool(self.choose_seeds()))
@@ -183,7 +185,7 @@ class Presence:
 
     def _harmless_refusals(self) -> frozenset[Refusal]:
         """Return the rejections that do not keep this node from being a cluster, because it has been in one before."""
-        is_lone_founder = self._state.is_founder and not self._members.has_former_peers
+        is_lone_founder = self._state.is_founder and not self._state.has_former_peers
         if self._members.is_restored or is_lone_founder:
             return IN_CLEAR | {Refusal.LEFT}
         # If all members have left, one of them must be able to return first.
@@ -264,7 +266,7 @@ class Presence:
 
     def _on_only_own_seeds(self) -> None:
         if not (self.discovery and self.discovery.is_searching):
-            self._peer_feed.stop_joining(seeks_former_members=self._members.has_former_peers)
+            self._peer_feed.stop_joining(seeks_former_members=self._state.has_former_peers)
 
     def _on_nobody_discovered(self) -> None:
         if not self.seeds.seeds or self.seeds.is_first:

@@ -125,6 +125,11 @@ class State:
             return f"cannot save state: {self.store.failure}"
         return f"the data directory needs repair: {self.files.failure}" if self.files.failure else ""
 
+    @property
+    def has_former_peers(self) -> bool:
+        """Whether members may still be running. The address book also has those that failed long ago."""
+        return bool(self._endpoints) and self.left_behind != []
+
     def joined_at(self, now: float) -> float | None:
         """Return the join time that the previous run stored, on the clock of `now`, or None if the node then left.
 

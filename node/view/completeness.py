@@ -67,6 +67,7 @@ class Completeness:
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
         self._members = members
+        self._state = state
         self.datacenters = PeerDatacenters(self._peers)
         self.list_guard = ListGuard(driver, members, state, grace_s)
         self._trusted: frozenset[str] | None = None
@@ -124,7 +125,7 @@ class Completeness:
             raise CatalogUnavailable(f"{STOPPING}: send the request to another member")
         # A node that left nobody behind is all that remains of its cluster.
         is_revoked = self._membership.revocations.is_revoked(self._context.own_id)
-        if self._context.standing.has_left and (is_revoked or self._members.has_former_peers):
+        if self._context.standing.has_left and (is_revoked or self._state.has_former_peers):
             raise CatalogUnavailable(
                 "this node has left its cluster or was revoked, so no member would receive the change: "
                 "send the request to a member, or rejoin first"
@@ -161,10 +162,10 @@ class Completeness:
 
     def name_of(self, id: MemberId) -> str:
         """Return the name of a peer in doubt."""
-        if (member := self._members.find(format_ulid(id))) is not None:
+        if (member := self._members.known(id)) is not None:
             return self._members.shown_name(member)
-        contact = self._context.book.get(id)
-        return format_ulid(id) if contact is None else contact.name
+        reaped = self.datacenters.last_known.get(id)
+        return format_ulid(id) if reaped is None else reaped.name
 
     def is_unconfirmed(self, id: MemberId) -> bool:
         """Return whether a member may only seem failed, because this node is cut off or has not synced yet."""
@@ -199,13 +200,14 @@ class Completeness:
         if not self.is_readable:
             raise CatalogUnavailable(self.unreadable_reason)
 
-    def report(self, view: View, trusted_datacenters: frozenset[str], doubt: Doubt) -> bool:
-        """Take the result of the `PeerFeed`. If it differs from the last one, wake the readers and return true."""
+    def update(self, doubt: Doubt) -> bool:
+        """Follow the `PeerTable`. If anything has changed that readers can see, wake them and return true."""
         view_before, trusted_before = self.view, self._trusted
-        self.view = view
-        self._trusted = None if view is View.COMPLETE else trusted_datacenters
-        if self.unreadable_reason:
-            self._trusted = frozenset()
+        view = self.view = self._peers.view(self._driver.now)
+        if view is View.COMPLETE and self.is_readable:
+            self._trusted = None
+        else:
+            self._trusted = self.datacenters.trusted(self._driver.now, view, self._membership.get(self._context.own_id))
         self.list_guard.update(view)
         summary = self._summarize(doubt)
         if summary == self._reported:

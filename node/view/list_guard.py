@@ -7,12 +7,9 @@ assumes the first for a while, and then the second:
 
     A node fails lists only while it is alone for no known reason, and for at most `isolation_grace`.
 
-A node knows the reason if its peers left, refused connections or announced a stop, or if it saw its only peer fail.
 Contact with any member ends the errors, after a few seconds for the others to return. The start of the grace period is
-stored, so that a restart does not renew it.
-
-A starting node is a separate case. It has no services of other members yet, so whatever the grace period, it fails
-lists until it has those of the members that it can reach.
+stored, so that a restart does not renew it. Whatever the grace period, a starting node also fails lists until it has
+the services of the members that it can reach.
 """
 
 import logging
@@ -72,7 +69,7 @@ class ListGuard:
         # A contact counts once it has brought some services, or at once if the catalog has no room for them.
         has_services_of_peers = peers.count(LIVE, ARRIVING) or self._membership.facts.is_full
         now = self._driver.now
-        if is_alone and view is View.COMPLETE and not self._lost_before_restart():  # the reason is known
+        if is_alone and self._knows_why_alone(view):
             self._grace_until = -inf
         elif is_alone:
             if self.alone_since is None:
@@ -90,6 +87,12 @@ class ListGuard:
         self.is_failing = now < max(self._grace_until, self._load_until)
         if was_failing and not self.is_failing and is_alone and self._grace_until > -inf:
             _log.warning("this node is still alone after isolation_grace, and now lists only the services that it has")
+
+    def _knows_why_alone(self, view: View) -> bool:
+        if view is View.COMPLETE:
+            return not self._lost_before_restart()
+        # The view may still be partial because of an older loss, although the last peer has simply left.
+        return self.alone_since is None and self._peers.knows_cluster and self._peers.is_last_departure_explained
 
     def _lost_before_restart(self) -> list[MemberId]:
         """Return the remembered members whose silence left this node alone. They count even in a complete view.

@@ -139,12 +139,6 @@ class MemberList:
         """Whether any member is known only from an earlier run."""
         return bool(self._remembered)
 
-    @property
-    def has_former_peers(self) -> bool:
-        """Whether members may still be running. The address book also has those that failed long ago."""
-        knows_anybody = self._membership.live_count > 1 or len(self._context.book) > 0
-        return knows_anybody and self._state.left_behind != []
-
     def missed(self, *, with_awaited: bool = True) -> set[MemberId]:
         """Return the remembered members that have failed, and optionally those that may yet respond."""
         statuses = (Status.FAILED, Status.ALIVE, Status.SUSPECT) if with_awaited else (Status.FAILED,)

@@ -31,7 +31,6 @@ import trio
 
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.completeness import Completeness
-from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
 from shoal.node.view.missing_fact import MISSING_KEY
@@ -80,7 +79,7 @@ class PeerFeed:
         self._context = driver.engine.context
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
-        self.members = members
+        self._members = members
         self._counts = FactCounts(driver)
         self.witnesses = Witnesses(driver, members, self._counts)
         self._datacenters = completeness.datacenters
@@ -102,7 +101,7 @@ class PeerFeed:
         """Change what the node expects: it is about to join a cluster, or is alone by design."""
         self._peers.start(self._driver.now, {}, first_sync)
         self._peers.is_provisional = is_provisional
-        self.members.gaps.start_over()
+        self._members.gaps.start_over()
         self._on_members_changed(MembersChanged(None))
 
     def establish(self) -> None:
@@ -112,7 +111,7 @@ class PeerFeed:
         rejects (`node.cluster.founding`).
         """
         self._peers.is_provisional = False
-        self.members.store([member.id for member in self._membership if member.id != self._context.own_id])
+        self._members.store([member.id for member in self._membership if member.id != self._context.own_id])
         self._update()
 
     def stop_joining(self, *, seeks_former_members: bool) -> None:
@@ -130,7 +129,7 @@ class PeerFeed:
     def dismiss(self, id: MemberId) -> None:
         """Stop missing a member, because it is known to be gone."""
         self._peers.apply(self._driver.now, Input.ENDED, [id])
-        self._datacenters.update(id, self.members.known(id))
+        self._datacenters.update(id, self._members.known(id))
         self._update()
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
@@ -213,17 +212,17 @@ class PeerFeed:
         return not has_excuse
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
-        ids = self.members.follow(effect.ids)
+        ids = self._members.follow(effect.ids)
         for id in ids:
             member = self._membership.get(id)
             if (input := self._classify(id, member)) is not None:
                 self._peers.apply(self._driver.now, input, [id])
             is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
             self._peers.set_suspected(id, is_suspected=is_suspected)
-            self._datacenters.update(id, self.members.known(id))
+            self._datacenters.update(id, self._members.known(id))
         self.witnesses.handle_members_changed(ids)
         self._update()
-        self.members.store(ids)
+        self._members.store(ids)
         self._arm()
 
     def _classify(self, id: MemberId, member: Member | None) -> Input | None:
@@ -235,7 +234,7 @@ class PeerFeed:
             is_stopping = bool(member.record.stop_grace_s)  # its last changes are in flight
             is_outdated = self._coverage(member) is Coverage.OUTDATED
             return Input.APPEARED if is_outdated and not is_stopping else None
-        if member is None and self.members.is_remembered(id):
+        if member is None and self._members.is_remembered(id):
             return None
         has_left = member is not None and member.serf_status is Status.LEFT
         # Reaping does not explain a peer's silence, so the peer stays part of the loss even when it is no longer
@@ -255,7 +254,7 @@ class PeerFeed:
         # A member that this node has known before is returning, and does not send its unchanged facts again.
         contact = self._context.book.get(member.id)
         had_failed = contact is not None and contact.member_s > 0
-        was_listed = member.first_seen < member.record_at or self.members.is_from_earlier_run(member.id)
+        was_listed = member.first_seen < member.record_at or self._members.is_from_earlier_run(member.id)
         return (had_failed or was_listed) and state.is_behind
 
     # --- syncs ----------------------------------------------------------------------------------
@@ -291,7 +290,7 @@ class PeerFeed:
             self._peers.share_doubt(now, failed)
         delivered = [member.id for member in self._listed(ARRIVING, AWAITED) if self._has_delivered(source, member)]
         self._peers.handle_synced(now, delivered)
-        self.members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
+        self._members.drop_removed(member.id for member in self._listed(LIVE) if self._counts.is_complete(member))
         self.witnesses.handle_synced(source)
         self._drop_unheard(source)
         self._update()
@@ -349,15 +348,15 @@ class PeerFeed:
                 with self._timer:
                     await trio.sleep_forever()
         finally:
-            self.members.flush()
+            self._members.flush()
 
     def advance(self) -> None:
         """Do what is due."""
         now = self._driver.now
-        overdue = self.members.fail_overdue()
+        overdue = self._members.fail_overdue()
         self._peers.apply(now, Input.ENDED, [member.id for member in overdue if member.record.stop_grace_s])
         self._peers.handle_silence(now, [member.id for member in overdue if not member.record.stop_grace_s])
-        self.members.advance()
+        self._members.advance()
         if now >= self._counts.next_deadline:
             self._counts.publish_count()
         if now >= self.witnesses.next_deadline:
@@ -368,30 +367,28 @@ class PeerFeed:
         now = self._driver.now
         self._peers.handle_contact(self._context.answered_at)
         believed = self._peers.advance(now)
-        self.members.store(believed)
+        self._members.store(believed)
         for id in believed:
-            self._datacenters.update(id, self.members.known(id))
-        local = self._membership.get(self._context.own_id)
+            self._datacenters.update(id, self._members.known(id))
         # A starting node holds reads until it has synced. If the link to the other datacenters (the *uplink*) is down,
         # that wait would only delay the lookups of local services.
-        if self._peers.is_uplink_overdue(now) and self._awaits_only_silent_datacenters(local):
+        if self._peers.is_uplink_overdue(now) and self._awaits_only_silent_datacenters():
             self._peers.stop_waiting()
-        view = self._peers.view(now)
-        if self.completeness.report(view, self._datacenters.trusted(now, view, local), self._doubt):
+        if self.completeness.update(self._doubt):
             self._publish_doubt()
         self._arm()
 
-    def _awaits_only_silent_datacenters(self, local: Member | None) -> bool:
+    def _awaits_only_silent_datacenters(self) -> bool:
         """Return whether holding reads would only delay the local ones. The facts of a live peer are on their way."""
         awaited = self._peers.ids(AWAITED)
-        if local is None or not awaited or any(member.status is Status.ALIVE for member in self._listed(AWAITED)):
+        if not awaited or any(member.status is Status.ALIVE for member in self._listed(AWAITED)):
             return False
-        return not self._datacenters.may_lack(datacenter_of(local), awaited)
+        return not self._datacenters.may_lack(self._context.datacenters.name_of(self._context.own_id), awaited)
 
     def _publish_doubt(self) -> None:
         if self._counts.publish_doubt(self._doubt):
             # A peer is stored as SILENT only while its loss is doubted, and the first verdicts may have come earlier.
-            self.members.store(self._peers.ids(SILENT))
+            self._members.store(self._peers.ids(SILENT))
 
     @property
     def _doubt(self) -> Doubt:
@@ -416,7 +413,7 @@ class PeerFeed:
 
     def _arm(self) -> None:
         view_deadline = min(self._peers.next_deadline(self._driver.now), self.completeness.list_guard.next_deadline)
-        deadlines = (self.members.next_deadline, self._counts.next_deadline, self.witnesses.next_deadline)
+        deadlines = (self._members.next_deadline, self._counts.next_deadline, self.witnesses.next_deadline)
         self._timer.deadline = min(view_deadline, *deadlines)
 
 

@@ -140,6 +140,8 @@ class PeerTable:
         """Whether a sync can show that a remembered member was removed."""
         self.needs_sync = False
         """Whether a sync can change a state. It is kept up to date because every ack reads it."""
+        self.is_last_departure_explained = False
+        """Whether the peer that was present last is known to have ended, rather than gone silent."""
         self.doubt_s = DOUBT_INTERVALS * settings.probe_interval_s
         self._ids: dict[PeerState, set[MemberId]] = {state: set() for state in (*PRESENT, SILENT)}
         self._awaited_at: dict[MemberId, float] = {}
@@ -322,8 +324,9 @@ class PeerTable:
         self._awaited_at.pop(id, None)
         if after is AWAITED:
             self._awaited_at[id] = now
-        if after not in PRESENT:
+        if before in PRESENT and after not in PRESENT:
             self._suspects.discard(id)
+            self.is_last_departure_explained = after is GONE
         if before is GONE and after in PRESENT:
             self._newcomers.add(id)
         elif after is GONE:

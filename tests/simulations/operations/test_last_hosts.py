@@ -190,8 +190,7 @@ async def test_leaves_renew_no_wait_for_former_members(cluster):
     assert rcodes == ["SERVFAIL"] * 3 + ["NXDOMAIN"] * 2
 
 
-@pytest.mark.parametrize("size", [2, 3])
-@pytest.mark.parametrize("end", ["stop", "crash"])
+@pytest.mark.parametrize(("size", "end"), [(2, "stop"), (3, "stop"), (3, "crash"), (5, "crash")])
 @simulated()
 async def test_restarts_renew_no_wait(cluster, size, end):
     for _ in range(size):
@@ -289,3 +288,20 @@ async def test_node_that_left_a_member_behind_keeps_rejecting_writes(cluster):
         await machine.leave()
         await machine.start()
         assert (await machine.consul("/v1/catalog/register", "PUT", EXTERNAL)).status == 500
+
+
+@pytest.mark.parametrize("end", ["leave", "stop", "crash"])
+@simulated(nodes=3)
+async def test_errors_do_not_return_when_the_last_peer_goes_for_a_known_reason(cluster, end):
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    await n1.lose()
+    await n2.lose()
+    await trio.sleep(70)
+    await n1.start()
+    await trio.sleep(10)
+    await getattr(n1, end)()
+    for _ in range(40):
+        assert await consul_routes(n3) is not None
+        await trio.sleep(0.5)
+    assert await has_routes(n3, routes_to(n3))
