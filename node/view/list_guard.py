@@ -86,7 +86,7 @@ class ListGuard:
         was_failing = self.is_failing
         self.is_failing = now < max(self._grace_until, self._load_until)
         if was_failing and not self.is_failing and is_alone and self._grace_until > -inf:
-            _log.warning("this node is still alone after isolation_grace, and now lists only the services that it has")
+            _log.warning("this node is still alone after isolation_grace, so it serves lists of services again")
 
     def _knows_why_alone(self, view: View) -> bool:
         if view is View.COMPLETE:
