@@ -19,6 +19,7 @@ from shoal.simulations.histories.bystander_episodes import bystander_history
 from shoal.simulations.histories.generate import generate
 from shoal.simulations.histories.history import History, Operation
 from shoal.simulations.histories.named import NAMED
+from shoal.simulations.histories.survivor_episodes import survivor_history
 from shoal.simulations.histories.trial import HistoryTrial
 from shoal.simulations.histories.turnover_episodes import turnover_history
 from shoal.simulations.machine import core_count
@@ -39,6 +40,7 @@ SEEDS_SHOWN_MAX = 20
 @click.option(
     "--bystander", is_flag=True, help="Give every seed a history in which a host without services has trouble."
 )
+@click.option("--survivors", is_flag=True, help="Give every seed a history in which hosts are destroyed for good.")
 @click.option(
     "--jobs",
     type=click.IntRange(0, JOBS_MAX),
@@ -59,6 +61,7 @@ def command(
     text: str | None,
     turnover: bool,
     bystander: bool,
+    survivors: bool,
     jobs: int | None,
     attempts: int | None,
     trace: bool,
@@ -72,14 +75,17 @@ def command(
       python -m shoal.simulations operations --seeds 1..100
       python -m shoal.simulations operations --seeds 1..20 --turnover
       python -m shoal.simulations operations --seeds 1..20 --bystander
+      python -m shoal.simulations operations --seeds 1..20 --survivors
       python -m shoal.simulations operations --history only-peer-failed --trace
       python -m shoal.simulations operations --history 'lan 3; split n1; wait 30; heal'
       python -m shoal.simulations operations --history 'lan 9; slow 400 r1; wait 10; deploy 3 r5'
     """
     seeds, history = parse_seeds(seeds_text), None if text is None else _read_history(text)
-    if sum((turnover, bystander, history is not None)) > 1:
-        raise InvalidRequest("--turnover, --bystander and --history exclude each other: use one of them")
-    kind = turnover_history if turnover else bystander_history if bystander else None
+    flags = {turnover_history: turnover, bystander_history: bystander, survivor_history: survivors}
+    kinds = [kind for kind, is_chosen in flags.items() if is_chosen]
+    if len(kinds) + (history is not None) > 1:
+        raise InvalidRequest("--turnover, --bystander, --survivors and --history exclude each other: use one of them")
+    kind = kinds[0] if kinds else None
 
     def trial_of(seed: int) -> HistoryTrial:
         return HistoryTrial.of(seed, history or generate(seed, kind), keep_timeline=trace)

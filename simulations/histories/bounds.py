@@ -45,6 +45,15 @@ PROFILES = {
 
 DOUBT = 45
 """How long a large loss is doubted."""
+ISOLATION_GRACE = 45
+"""How long a node that is alone for no known reason may fail the lists of services."""
+RIGHT_LISTS = 60
+"""From the last loss until the lists of each survivor are right, in a cluster of up to `SMALL_CLUSTER` members."""
+SLOW_RIGHT_LISTS = 90
+"""The same in one of up to five. A lone survivor gets no confirmation of its suspicions, which then last longer."""
+SMALL_CLUSTER = 3
+CONTACT = 5
+"""For contact with a member to end those errors: 3 for the others to return, and 2 for the member's services."""
 REAP = 60
 """`--reap-after` unless a history chooses another. It is short, so that waiting past it is cheap."""
 EPHEMERAL_LISTED_S = 300
@@ -140,6 +149,16 @@ def verdict_s(timeouts: Timeouts) -> float:
     """Return the time from the end of a process to its verdict at every node that has a working peer."""
     timeouts_s = timeouts.stop_grace_s + timeouts.longest_s + timeouts.link_timeout_s
     return timeouts_s + DETECTION * timeouts.interval_s
+
+
+def right_lists(member_count: int) -> int:
+    """Return the probe intervals from a loss until the lists are right. `member_count` is from before the loss."""
+    return RIGHT_LISTS if member_count <= SMALL_CLUSTER else SLOW_RIGHT_LISTS
+
+
+def start_s(timeouts: Timeouts) -> float:
+    """Return how long a starting node may hold reads, until its silent seeds and former peers are overdue."""
+    return max(NEW_NODE_S, timeouts.longest_s + LATE * timeouts.interval_s)
 
 
 def page_s(timeouts: Timeouts) -> float:

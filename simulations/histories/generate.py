@@ -28,6 +28,7 @@ from shoal.simulations.histories.history import (
 from shoal.simulations.histories.paging_episodes import add_paging_steps
 from shoal.simulations.histories.relay_episodes import relay_history
 from shoal.simulations.histories.site_episodes import site_history
+from shoal.simulations.histories.survivor_episodes import survivor_history
 from shoal.simulations.histories.turnover_episodes import turnover_history
 from shoal.simulations.shrink import SHORTEST_S, without_parts
 
@@ -41,7 +42,10 @@ TURNOVER_EVERY = 5
 """Seeds 2, 7, 12 and so on replace every host."""
 BYSTANDER_AT = 9
 BYSTANDER_EVERY = 10
-"""Seeds 9, 19, 29 and so on have a bystander. The others are about membership and repair."""
+"""Seeds 9, 19, 29 and so on have a bystander."""
+SURVIVORS_AT = 6
+SURVIVORS_EVERY = 20
+"""Seeds 6, 26, 46 and so on destroy hosts for good. The others are about membership and repair."""
 RANDOM_WALK_EVERY = 4
 """Of those, every fourth seed takes independent random steps. The rest consist of episodes."""
 TWO_DATACENTERS_EVERY = 7
@@ -103,6 +107,8 @@ def _generate_steps(seed: int) -> History:
         return turnover_history(seed)
     if seed % BYSTANDER_EVERY == BYSTANDER_AT:
         return bystander_history(seed)
+    if seed % SURVIVORS_EVERY == SURVIVORS_AT:
+        return survivor_history(seed)
     if seed % RELAYS_EVERY:
         return generate_small(seed)
     return relay_history(seed // RELAYS_EVERY, Random(f"relay history {seed}"))
@@ -262,6 +268,7 @@ def plainer_cluster(history: History) -> Iterator[History]:
         replace(history, has_drill=False),
         replace(history, chosen_reap_after_s=None),
         *(replace(history, ephemeral=names) for names in without_parts(history.ephemeral)),
+        *(replace(history, without_services=names) for names in without_parts(history.without_services)),
     )
     yield from (one for one in plainer if one != history)
 

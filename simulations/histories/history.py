@@ -9,6 +9,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
     first-seed         n1 never has seeds, and is the seed of every other start, as in the README.
     skewed             The machines' wall clocks differ by seconds to a day.
     drill              After the last step, the hosts of every service lose power, and the survivors must page.
+    balancers          A load balancer reads the lists of services at every node, and their errors must end.
     host-timeout=60    `--host-timeout` on all nodes, in seconds.
     restart-grace=30   Likewise.
     link-timeout=30    Likewise.
@@ -17,6 +18,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
     dc2=n3,n4          These machines, present or future, are in the datacenter dc2. The others are in dc1.
     dc3=n5             Likewise.
     ephemeral=n3,n4    These machines, present or future, run with `--ephemeral`.
+    no-services=n1     These start without any service.
     bystander=n5       These offer no service. Their troubles must not affect the other machines.
 
 A step acts on all its machines at once. It skips those that it does not apply to, so any part of a history is valid.
@@ -49,6 +51,7 @@ _SWITCHES = {
     "first-seed": "has_first_seed",
     "skewed": "is_skewed",
     "drill": "has_drill",
+    "balancers": "has_balancers",
 }
 _NUMBERS = {
     "host-timeout": "host_timeout_s",
@@ -58,7 +61,13 @@ _NUMBERS = {
     "catalog-limit": "catalog_limit",
 }
 _NUMBERS_MAX = {"reap-after": REAP_AFTER_MAX_S, "catalog-limit": CATALOG_LIMIT_MAX}
-MACHINE_LISTS = {"dc2": "in_dc2", "dc3": "in_dc3", "ephemeral": "ephemeral", "bystander": "bystanders"}
+MACHINE_LISTS = {
+    "dc2": "in_dc2",
+    "dc3": "in_dc3",
+    "ephemeral": "ephemeral",
+    "no-services": "without_services",
+    "bystander": "bystanders",
+}
 """Each option's field of `History`."""
 
 
@@ -264,6 +273,8 @@ class History:
     ephemeral: tuple[str, ...] = ()
     bystanders: tuple[str, ...] = ()
     has_drill: bool = False
+    has_balancers: bool = False
+    without_services: tuple[str, ...] = ()
 
     @property
     def has_wrong_clocks(self) -> bool:
@@ -359,6 +370,8 @@ class History:
             raise InvalidRequest("seeded, shared-seeds and first-seed exclude each other: use one of them")
         if set(options.get("in_dc2", ())).intersection(options.get("in_dc3", ())):
             raise InvalidRequest("a machine can be in only one datacenter: remove it from dc2 or from dc3")
+        if "has_balancers" in options and options.keys() & {"in_dc2", "in_dc3"}:
+            raise InvalidRequest("balancers needs a single datacenter: remove it, or dc2 and dc3")
         return cls(found[1], int(found[2]), tuple(Step.parse(step) for step in steps if step.strip()), **options)
 
 

@@ -117,8 +117,8 @@ class Ledger:
         member.seeds = seeds
         member.started_at = member.changed_at = self.truth.now
         member.announced_until = -inf
+        node.run = Run(is_new=not node.was_in_cluster, follows_leave=member.has_left)
         member.has_left = False
-        node.run = Run(is_new=not node.was_in_cluster)
         self.losses[member] = Losses(node, self.truth, self.losses.get(member))
         for other in self.nodes.values():
             other.run.told.discard(member)

@@ -48,6 +48,8 @@ class Run:
 
     is_new: bool = False
     """Whether the node had never been in a cluster when this process started."""
+    follows_leave: bool = False
+    """Whether the previous process ended with a leave."""
     was_ready: bool = False
     complete_at: float = -inf
     """When its view was last complete."""

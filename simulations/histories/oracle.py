@@ -22,6 +22,7 @@ A violation is named after its promise, and the way in which that was broken:
     returning    A returning member's instances count only once they are current.
     external     An external entry outlives its hosts, and what was removed stays removed. See `durability`.
     bystander    The troubles of a host that offers nothing change no other host's answers. See `bystanders`.
+    lists        The errors of the lists of services end, and the lists are then right. See `balancers`.
     maintenance  A host that is down in maintenance raises no finding for an hour. See `maintenance`.
     drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
     true-status  Status is healthy only when the cluster is, and always when it is.
@@ -37,6 +38,7 @@ from shoal.simulations.histories import bounds
 from shoal.simulations.histories.alarms import ANY_DATACENTER, Service, Verdicts
 from shoal.simulations.histories.allowance import Allowances
 from shoal.simulations.histories.answers import Answers, Breaches
+from shoal.simulations.histories.balancers import Balancers
 from shoal.simulations.histories.bystanders import Bystanders
 from shoal.simulations.histories.datacenters import Datacenters
 from shoal.simulations.histories.durability import Durability
@@ -77,6 +79,7 @@ class Oracle:
         self._durability = Durability(ledger, self.counts)
         self._allowances = Allowances(ledger.truth, ledger.conditions)
         self._bystanders = Bystanders(ledger, self.counts)
+        self._balancers = Balancers(ledger, self.counts)
         self._maintenance = Maintenance(ledger, self.counts)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
@@ -110,6 +113,7 @@ class Oracle:
             self._lateness.check,
             self._entries_outlive_hosts,
             self._bystanders.check,
+            self._every_error_ends,
         )
         for member, view in views.items():
             node = self._ledger.nodes[member]
@@ -261,6 +265,11 @@ class Oracle:
         for deadline, text in self._datacenters.find_unusable_results(node, view):
             if self._is_overdue(deadline):
                 yield "failover/unusable", text
+
+    def _every_error_ends(self, node: Observer, view: View) -> Breaches:
+        for flaw in self._balancers.find_flaws(node, view):
+            if self._is_overdue(flaw.deadline):
+                yield flaw.rule, flaw.text
 
     # --- deploys and autoscaling ----------------------------------------------------------------
 

@@ -50,10 +50,11 @@ def run_on_agents(history: History, directory: Path) -> Runner:
     """Run a history in real time, and return the finished run. Raises `ValueError` if it needs the simulation."""
     simulated = (Operation.SIDECAR, *EPISODE_OPERATIONS, *SITE_OPERATIONS, *TURNOVER_OPERATIONS, *BYSTANDER_OPERATIONS)
     options_in_use = (history.is_skewed, history.catalog_limit, history.in_dc2, history.ephemeral)
-    has_simulated_option = any(options_in_use) or history.checks_alarms
+    survivor_options = (history.has_balancers, history.without_services)
+    has_simulated_option = any(options_in_use) or any(survivor_options) or history.checks_alarms
     if has_simulated_option or any(step.operation in simulated for step in history.steps):
-        words = ("skewed", "catalog-limit", "dc2", "ephemeral", "bystander", "drill", *simulated)
-        raise ValueError(f"these exist only in the simulation: {', '.join(words)}")
+        words = ("skewed", "catalog-limit", "dc2", "ephemeral", "bystander", "drill", "balancers", "no-services")
+        raise ValueError(f"these exist only in the simulation: {', '.join((*words, *simulated))}")
 
     async def main(site: RealSite) -> Runner:
         runner = Runner(history, site)

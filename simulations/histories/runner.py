@@ -424,7 +424,7 @@ class Runner:
         member = Member(name, host, self._history.datacenter_of(name))
         member.is_bystander = name in self._history.bystanders
         member.is_ephemeral = name in self._history.ephemeral
-        if member.is_bystander or is_witness:
+        if member.is_bystander or is_witness or name in self._history.without_services:
             member.instances[SHARED_SERVICE].clear()
             self._simulated_machine(name).services = []
         self._ledger.add(member)

@@ -35,6 +35,17 @@ class Instance(NamedTuple):
     port: int
 
 
+class Route(NamedTuple):
+    """A healthy instance in a list of services. `machine` is an address, or a name if the list has no addresses."""
+
+    service: str
+    machine: str
+
+
+Routes = frozenset[Route] | None
+"""What a load balancer learns from a list. None is an error or a wait."""
+
+
 class Answer(NamedTuple):
     """A service's passing instances, and what the node said about its members at that moment. Keys are member IDs."""
 
@@ -90,6 +101,8 @@ class View:
     """For `EXTERNAL_SERVICE`, if the history has external nodes."""
     entries: Mapping[Entry, dict[str, Lookup]] = field(default_factory=dict)
     """The external entries that the history writes, by front end."""
+    lists: Mapping[str, Routes] = field(default_factory=dict)
+    """By the path of the list, if the history has load balancers."""
 
     @property
     def live(self) -> set[str]:

@@ -26,6 +26,7 @@ from shoal.simulations.histories.datacenter_reads import (
 from shoal.simulations.histories.entries import Entry
 from shoal.simulations.histories.entry_reads import look_up_entry
 from shoal.simulations.histories.history import History
+from shoal.simulations.histories.list_reads import ListReader
 from shoal.simulations.histories.view import (
     WOULD_WAIT,
     Answer,
@@ -150,6 +151,7 @@ class _Reader:
         self._has_datacenters = len(self._datacenters) > 1
         self._has_external_nodes = history.has_external_nodes
         self._entries = history.entries
+        self._lists = ListReader(self) if history.has_balancers else None
         self._entry_lookups: dict[Entry, tuple[object, dict[str, Lookup]]] = {}
         self._by_datacenter: dict[str, DatacenterLookups] = {}
         self._sample: tuple[object, View] | None = None
@@ -171,9 +173,12 @@ class _Reader:
             view = await self._read_view(services, members, (flags, readiness))
             view = replace(view, by_datacenter=dict(self._by_datacenter), external=await self._look_up_external())
             self._sample = (key, await self._add_instances(view))
-        if not self._entries:
-            return self._sample[1]
-        return replace(self._sample[1], entries={one: await self._look_up_entry(one, flags) for one in self._entries})
+        view = self._sample[1]
+        if self._entries:
+            view = replace(view, entries={one: await self._look_up_entry(one, flags) for one in self._entries})
+        if self._lists is not None:
+            view = replace(view, lists=await self._lists.read(key))
+        return view
 
     async def _look_up_entry(self, entry: Entry, flags: object) -> dict[str, Lookup]:
         """Ask DNS at every sample, and the other front ends if its response or the node's doubts have changed."""

@@ -41,6 +41,8 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
         "chosen_reap_after_s",
         "ephemeral",
         "bystanders",
+        "has_balancers",
+        "without_services",
     ],
 )
 def test_a_hundred_seeds_cover_every_option(option):
@@ -114,6 +116,7 @@ def test_options_become_settings():
         "reap-after=3601",
         "ephemeral",
         "bystander=r1",
+        "balancers dc2=n2",
     ],
 )
 def test_malformed_option_is_rejected(options):

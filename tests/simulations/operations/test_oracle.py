@@ -53,6 +53,7 @@ def broken_rules(text, until_rule=""):
         "alarms",
         "outages",
         "bystanders",
+        "balancers",
         "drill",
         "lone_restart",
     ],
