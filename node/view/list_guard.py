@@ -64,8 +64,7 @@ class ListGuard:
     def update(self, view: View) -> None:
         """Follow the state of the peers."""
         peers = self._peers
-        # The peers of a provisional node may all be newcomers like itself, so they are no contact with the cluster.
-        is_alone = peers.is_cut_off or peers.is_provisional or self._membership.live_count <= 1
+        is_alone = peers.is_cut_off or self._membership.live_count <= 1
         # A contact counts once it has brought some services, or at once if the catalog has no room for them.
         has_services_of_peers = peers.count(LIVE, ARRIVING) or self._membership.facts.is_full
         now = self._driver.now

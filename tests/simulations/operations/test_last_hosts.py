@@ -305,3 +305,14 @@ async def test_errors_do_not_return_when_the_last_peer_goes_for_a_known_reason(c
         assert await consul_routes(n3) is not None
         await trio.sleep(0.5)
     assert await has_routes(n3, routes_to(n3))
+
+
+@simulated(nodes=1)
+async def test_contact_with_another_newcomer_ends_the_errors(cluster):
+    seed = cluster["n1"]
+    await seed.lose()
+    first = await cluster.add([seed])
+    await trio.sleep(10)
+    assert await fails_lists(first)
+    second = await cluster.add([seed, first])
+    await cluster.until(lambda: has_routes(first, routes_to(first, second)), 5)
