@@ -123,7 +123,7 @@ class Datacenters:
     def _find_undeniable(self, node: Observer, view: View) -> dict[Member, str]:
         truth = self._truth
         doubt = self._ledger.losses[node.member].required
-        is_rejoining = truth.now < node.member.started_at + truth.seconds(bounds.DOUBT - bounds.EARLY)
+        is_rejoining = truth.now < node.sought_since + truth.seconds(bounds.DOUBT - bounds.EARLY)
         reasons = {}
         for member in truth.current.values():
             may_be_gone = member not in node.run.live_since and member in node.may_fail | node.may_see_left

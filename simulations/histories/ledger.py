@@ -144,7 +144,7 @@ class Ledger:
         self._announce(member)
         self._allow_left(member)
         member.has_left = True
-        self.nodes[member].on_leave()
+        self.nodes[member].on_leave(self.losses[member].doubted)
         self.expectations.on_data_loss(member)
         del self.losses[member]
 

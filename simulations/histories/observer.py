@@ -105,6 +105,12 @@ class Observer:
         """The members that have ever been in either set."""
         self.left_behind: set[Member] = set()
         """The members that were live when it left, until it has rejoined or stopped doubting."""
+        self.left_in_doubt: set[Member] = set()
+        """The same for the members whose failure it may have doubted then. They may be running, for all it knows."""
+        self.sought_since = inf
+        """When it was first started after it left those members. Later restarts do not renew its doubt."""
+        self.is_out = False
+        """Whether it has left, and has had no live peer since."""
         self.reaped_at: dict[Member, float] = {}
         """Since when it has neither listed nor missed each former member."""
         self.saw_maintenance_at: dict[Member, float] = {}
@@ -301,6 +307,9 @@ class Observer:
             self.reaped_at.pop(member, None)
         if live or run.complete_at > 0:
             self.left_behind = set()
+            self.left_in_doubt = set()
+        self.sought_since = min(self.sought_since, self.member.started_at) if self.left_behind else inf
+        self.is_out &= not live
         if self.catalog_use()[1] > 1:
             run.full_at = now
         if live or not view.is_partial:
@@ -356,12 +365,17 @@ class Observer:
         self.may_fail |= stored.may_fail
         self.may_see_left |= stored.may_see_left
         self.left_behind = set(stored.left_behind)
+        self.left_in_doubt = set(stored.left_in_doubt)
+        self.sought_since = stored.sought_since
+        self.is_out = stored.is_out
         self.reaped_at = dict(stored.reaped_at)
         self.has_had_peer = stored.has_had_peer
         self.was_in_cluster = stored.was_in_cluster
 
-    def on_leave(self) -> None:
+    def on_leave(self, doubted: set[Member]) -> None:
         """Forget the cluster."""
+        self.is_out = True
+        self.left_in_doubt |= doubted
         self.left_behind |= self.run.live_since.keys()
         self.known.clear()
         self.saw_maintenance_at.clear()

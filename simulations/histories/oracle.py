@@ -194,7 +194,7 @@ class Oracle:
             return
         deadlines = {"its start": node.member.started_at + bounds.NEW_NODE_S}
         deadlines["a full catalog"] = self._after(node.run.full_at, bounds.RECOVERY)
-        if node.left_behind:
+        if node.left_behind or node.left_in_doubt:
             deadlines["its leave"] = self._after(node.member.started_at, bounds.DOUBT + bounds.LATE)
         if losses.doubted:
             deadlines[f"the loss of {_names(losses.doubted)}"] = losses.may_doubt_until
@@ -309,7 +309,7 @@ class Oracle:
         return view.is_partial and self._truth.now <= self._after(node.run.full_at, bounds.RECOVERY)
 
     def _node_that_left_doubts(self, node: Observer, view: View) -> Breaches:
-        if node.left_behind and self._truth.now < self._after(node.member.started_at, bounds.DOUBT - bounds.EARLY):
+        if node.left_behind and self._truth.now < self._after(node.sought_since, bounds.DOUBT - bounds.EARLY):
             self.counts["views that must doubt after a leave"] += 1
             if denied := [one for one in node.left_behind if one.has_process and one.denied_by(view)]:
                 yield "rejoin/denied", f"the services of {_names(denied)} are denied before the node has rejoined"
@@ -538,6 +538,8 @@ class Oracle:
             case "seeds-silent":
                 has_other_seeds = bool(node.member.seeds - {node.member.host})
                 return has_other_seeds and not node.paths.connected
+            case "not-joined":
+                return node.is_out
             case "clock-skew":
                 return self._is_skewed
             case "service-down" if any(self._may_lack_expected(node, name, asked_at) for name in finding["services"]):
