@@ -44,7 +44,7 @@ DEFAULT_DOMAINS = ("consul", "shoal")
 RENAMED = {"second_look": "final_probe", "own_look": "corroborate", "early_probe": "piggyback_probe"}
 """Deprecated keys of settings, with their current keys. Each still works as a flag, a variable, a TOML key, and an
 argument and attribute of Config."""
-REDACTED_KEYS = ("key_file", "license", "http_tls_key")
+REDACTED_KEYS = ("key_file", "license", "http_tls_key", "check_tls_key")
 """Paths that `Config.public_view` hides."""
 
 
@@ -159,6 +159,11 @@ class Given(TypedDict, total=False):
     offer_metrics: bool
     metrics_per_member: bool
     enable_script_checks: bool
+    enable_local_script_checks: bool
+    check_update_interval: str | float
+    check_tls_ca: str | Path | None
+    check_tls_cert: str | Path | None
+    check_tls_key: str | Path | None
     event_handlers: list[str] | tuple[str, ...]
     journal_max_age: str | float
     journal_max_size: int
@@ -337,6 +342,19 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
     enable_script_checks: Annotated[bool, Setting(Kind.FLAG,
         "Allow checks that run commands on this host or in containers. Anyone who can register a check can then run"
         " arbitrary commands.")] = False
+    enable_local_script_checks: Annotated[bool, Setting(Kind.FLAG,
+        "Allow such checks only in the agent's configuration files, and not through the HTTP APIs.")] = False
+    check_update_interval: Annotated[float, Setting(Kind.GRACE,
+        "How often other members are told of a change in only the output of a passing check. 0 tells them of every "
+        "change.", is_long=True)] = 300.0
+    """Seconds."""
+    check_tls_ca: Annotated[Path | None, Setting(Kind.PATH,
+        "CA certificates (PEM) that health checks trust, in addition to the system's.", is_reloaded=True)] = None
+    check_tls_cert: Annotated[Path | None, Setting(Kind.PATH,
+        "Client certificate chain (PEM) that health checks present to a service that asks for one.",
+        is_reloaded=True)] = None
+    check_tls_key: Annotated[Path | None, Setting(Kind.PATH,
+        "Private key (PEM) for --check-tls-cert.", is_reloaded=True)] = None
     event_handlers: Annotated[tuple[str, ...], Setting(Kind.HANDLERS,
         "Shell command or URL that the agent runs for events, as [FILTER=]SCRIPT, for example "
         "user:deploy=./deploy.sh. Repeatable; in the variable, write one per line. See `shoal handlers`.",
@@ -430,6 +448,8 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         """Check the settings that depend on each other."""
         if (self.http_tls_cert is None) != (self.http_tls_key is None):
             raise ConfigError("http_tls_cert and http_tls_key must be set together")
+        if (self.check_tls_cert is None) != (self.check_tls_key is None):
+            raise ConfigError("check_tls_cert and check_tls_key must be set together")
         may_inherit_ca = self.join_token is not None or self.join_token_file is not None
         if not may_inherit_ca:  # otherwise the listeners check it
             self.check_client_ca()

@@ -68,7 +68,8 @@ MANY = frozenset({
 GROUPS = {
     "Identify the node": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
     "Join a cluster": ("bind", "advertise", "join", "discover", "protocol"),
-    "Secure the cluster": ("key", "license", "revocation", "acl", "loopback", "cluster_tokens", "enable_script_checks"),
+    "Secure the cluster": ("key", "license", "revocation", "acl", "loopback", "cluster_tokens"),
+    "Run health checks": ("enable_script_checks", "enable_local_script_checks", "check"),
     "Serve HTTP": ("http", "consul_http"),
     "Serve DNS": ("dns", "failover"),
     "Serve Serf's RPC": ("rpc",),

@@ -10,7 +10,7 @@ import msgspec
 import trio
 
 from shoal.node.process.inherited import close_in_children
-from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, timed_out, timeout_of
+from shoal.node.services.checks.result import CheckResult, Tail, critical, exited, timed_out, timeout_of
 from shoal.node.transport.http.client import HttpClient, encode_request
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.response_head import HttpError
@@ -48,7 +48,7 @@ async def _run(definition: CheckDefinition) -> CheckResult:
     code = (await _call(f"/exec/{id}/json")).get("ExitCode")
     if type(code) is not int:
         raise DockerError("Docker did not report an exit code")
-    return CheckResult(exit_status(code), tail.text())
+    return exited(code, tail.text())
 
 
 async def _call(path: str, body: object = None, on_data: Callable[[bytes], None] | None = None) -> dict[str, Any]:

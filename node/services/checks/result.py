@@ -1,6 +1,6 @@
 """The result of one run of a check, and helpers that build its output."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from shoal.protocol.catalog.bounds import KEPT_OUTPUT_SIZE_MAX
 from shoal.protocol.catalog.check import CheckStatus
@@ -17,11 +17,16 @@ class CheckResult:
 
     status: CheckStatus
     output: str
+    reason: str = field(default="", compare=False)
+    """Why the run did not pass, for the log and the history: a status code, an exit code or a dial error.
+
+    Unlike the output, it has none of the text that the service or the program sent, which may hold secrets.
+    """
 
 
-def critical(output: str) -> CheckResult:
-    """Return a critical result."""
-    return CheckResult(CheckStatus.CRITICAL, output)
+def critical(reason: str) -> CheckResult:
+    """Return a critical result that the agent describes in its own words."""
+    return CheckResult(CheckStatus.CRITICAL, reason, reason)
 
 
 def timeout_of(definition: CheckDefinition) -> float:
@@ -32,12 +37,16 @@ def timeout_of(definition: CheckDefinition) -> float:
 def timed_out(timeout_s: float, output: str = "") -> CheckResult:
     """Return the result of a program that exceeded its timeout."""
     duration = format_duration(round(timeout_s * SECOND))
-    return critical(f"Timed out ({duration}) running check" + (f"\n\n{output}" if output else ""))
+    reason = f"Timed out ({duration}) running check"
+    return CheckResult(CheckStatus.CRITICAL, f"{reason}\n\n{output}" if output else reason, reason)
 
 
-def exit_status(code: int) -> CheckStatus:
-    """Return the status for a program's exit code: 0 passing, 1 warning, else critical."""
-    return {0: CheckStatus.PASSING, 1: CheckStatus.WARNING}.get(code, CheckStatus.CRITICAL)
+def exited(code: int, output: str) -> CheckResult:
+    """Return the result for a program's exit code: 0 passing, 1 warning, else critical."""
+    if code == 0:
+        return CheckResult(CheckStatus.PASSING, output)
+    status = CheckStatus.WARNING if code == 1 else CheckStatus.CRITICAL
+    return CheckResult(status, output, f"killed by signal {-code}" if code < 0 else f"exit code {code}")
 
 
 class Tail:

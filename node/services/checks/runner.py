@@ -183,7 +183,7 @@ class CheckRunner:
             job.queue.arm(id, trio.current_time() + fraction * job.definition.interval_s)
             log_event(_log, logging.DEBUG, "check", id=id, status=result.status.value, output=result.output)
             if status := job.count(result.status):
-                self._supervisor.call(self._report, id, CheckResult(status, result.output))
+                self._supervisor.call(self._report, id, replace(result, status=status))
 
     async def _follow_alias(self, job: _Job) -> None:
         def report(result: CheckResult) -> None:

@@ -9,7 +9,7 @@ from functools import partial
 import trio
 
 from shoal.node.process.program import run_program
-from shoal.node.services.checks.result import CheckResult, Tail, critical, exit_status, timed_out, timeout_of
+from shoal.node.services.checks.result import CheckResult, Tail, critical, exited, timed_out, timeout_of
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.throttle import ReadThrottle
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -27,7 +27,7 @@ async def check_script(definition: CheckDefinition) -> CheckResult:
         return critical(f"{definition.args[0]}: {reason_of(error)}")
     if code is None:
         return timed_out(timeout_of(definition), tail.text())
-    return CheckResult(exit_status(code), tail.text())
+    return exited(code, tail.text())
 
 
 async def read_tail(tail: Tail, stream: trio.abc.ReceiveStream) -> None:
