@@ -1,14 +1,15 @@
-"""Runs the program of a check, a handler or a seed in its own process group, which is killed on timeout."""
+"""Runs the program of a check, a handler or a seed in its own process group. A timeout kills all of its processes."""
 
 import os
 import select
-import signal
 import subprocess
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple, cast
 
 import trio
+
+from shoal.node.process.process_tree import ProcessTree
 
 NICENESS = 10
 """A machine that is busy with checks or a cloud's CLI must not look failed to other members."""
@@ -41,8 +42,11 @@ async def run_program(
     environ: Mapping[str, str] | None = None,
     policy: Policy = BACKGROUND,
     read_errors: Reader | None = None,
+    killed: ProcessTree | None = None,
 ) -> int | None:
     """Return a program's exit code, or None if it timed out. Without `read_errors`, stderr is part of the output.
+
+    If the program is killed, `killed` records its processes.
 
     Raises:
         OSError: it could not be started.
@@ -76,15 +80,23 @@ async def run_program(
             if policy.survives_cancel and not timeout.cancelled_caught:
                 trio.lowlevel.spawn_system_task(process.wait)
             else:
-                with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(process.pid, signal.SIGKILL)
-                with trio.CancelScope(shield=True), trio.move_on_after(REAP_MAX_S):
-                    await process.wait()
+                with trio.CancelScope(shield=True):
+                    await _kill(process, killed or ProcessTree())
         with trio.CancelScope(shield=True):
             if policy.keeps_output_open:
                 await _discard_output(cast(trio.lowlevel.FdStream, process.stdout).fileno())
             for pipe in filter(None, (process.stdin, process.stdout, process.stderr)):
                 await pipe.aclose()
+
+
+async def _kill(process: trio.Process, tree: ProcessTree) -> None:
+    # Finding the descendants reads the whole process table. The limiter keeps that from waiting for Trio's pool.
+    try:
+        await trio.to_thread.run_sync(tree.kill, process.pid, limiter=trio.CapacityLimiter(1))
+    except RuntimeError:  # no thread can be started, perhaps because of this very program
+        tree.kill(process.pid)
+    with trio.move_on_after(REAP_MAX_S):
+        await process.wait()
 
 
 async def _discard_output(pipe: int) -> None:
