@@ -53,7 +53,7 @@ async def run_script(
             variables,
             policy,
         )
-    except (OSError, ValueError) as error:  # ValueError: a NUL in the event's name
+    except (OSError, ValueError) as error:  # ValueError: a NUL in the command
         return Trial(False, f"could not start: {reason_of(error)}")
     if code is None:
         return Trial(False, f"timed out after {spec.timeout_s:g} s and was killed", tail.raw())

@@ -1,6 +1,7 @@
 """A script's environment and standard input. Everything named SERF_*, and the input of Serf's events, is as in Serf."""
 
 import json
+import os
 import re
 from collections.abc import Mapping
 
@@ -19,8 +20,17 @@ _WITHHELD = re.compile(
 
 def environment(event: HandlerEvent, origin: Origin, inherited: Mapping[str, str]) -> dict[str, str]:
     """Return a script's complete environment."""
-    variables = {name: value for name, value in inherited.items() if not _WITHHELD.fullmatch(name)}
-    variables |= {
+    kept = {name: value for name, value in inherited.items() if not _WITHHELD.fullmatch(name)}
+    return kept | {name: _as_variable(value) for name, value in _event_variables(event, origin).items()}
+
+
+def _as_variable(text: str) -> str:
+    """Return a value that reaches the script as UTF-8 in any locale. A variable cannot hold a NUL, but a name can."""
+    return os.fsdecode(text.replace("\0", "\N{REPLACEMENT CHARACTER}").encode(errors="replace"))
+
+
+def _event_variables(event: HandlerEvent, origin: Origin) -> dict[str, str]:
+    variables = {
         "SERF_EVENT": event.kind,
         "SERF_SELF_NAME": origin.name,
         "SERF_SELF_ROLE": origin.tags.get("role", ""),

@@ -190,3 +190,17 @@ async def test_daemon_keeps_its_priority_and_can_write_after_the_agent_stops(tmp
     (tmp_path / "go").touch()
     await until((tmp_path / "out").exists, WAIT_S)
     assert int((tmp_path / "out").read_text()) == os.nice(0)
+
+
+@pytest.mark.parametrize("name", ["a\0b", "a\nb", "a=b,c", "é 🐟", "$(touch made)"], ids=ascii)
+async def test_any_name_of_a_service_or_check_reaches_a_script(tmp_path, name):
+    node = MemoryNode()
+    script = 'printf "%s|%s|%s|%s" "$SHOAL_EVENT_SERVICE" "$SHOAL_EVENT_SERVICE_ID" "$SHOAL_EVENT_CHECK"'
+    script += ' "$SHOAL_EVENT_CHECK_ID" > env; cat > in'
+    async with running(node, spec(f"check={script}")):
+        check = Check(name, name, CheckStatus.CRITICAL, "", "", name)
+        node.events.publish(CheckChange(node.members.local_id, "n1", remote_service(name), check, None, check.status))
+        await ran(node, 1)
+    assert node.handler_stats["h"].failed == 0
+    assert (tmp_path / "env").read_text() == "|".join([name.replace("\0", "\ufffd")] * 4)
+    assert json.loads((tmp_path / "in").read_text())["service"]["name"] == name
