@@ -2,7 +2,9 @@
 
 A check first runs after a random fraction of its interval, so checks that were registered together do not stay in
 lockstep. Each later run starts one interval after the previous one ended. Network checks and programs have separate
-queues, so hung programs cannot delay the other checks. An alias has a single run that lasts until it is stopped.
+queues, so hung programs cannot delay the other checks. In each, the checks whose last run was slow get only a share of
+the slots, so that a silent host or name server leaves room for the rest. An alias has a single run that lasts until it
+is stopped.
 
 When the node starts, and before it announces a restart, every check also runs once immediately.
 """
@@ -28,6 +30,9 @@ from shoal.protocol.catalog.definition import CheckDefinition
 NETWORK_RUNS_MAX = 128
 """Each run holds a socket, for 10 s by default if its host is silent."""
 PROGRAM_RUNS_MAX = 32
+SLOW_RUN_S = 1.0
+SLOW_SHARE = 0.75
+"""The share of the slots for the checks whose last run took `SLOW_RUN_S` or longer."""
 
 Perform = Callable[[CheckDefinition], Awaitable[CheckResult]]
 
@@ -49,6 +54,15 @@ async def perform(definition: CheckDefinition) -> CheckResult:
     kind = definition.kind.value
     check: Perform = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
     return await check(definition)
+
+
+@dataclass(frozen=True, slots=True)
+class _Queues:
+    """The network checks or the programs that wait for their next run."""
+
+    runs_max: int
+    prompt: Timers = field(default_factory=Timers)
+    slow: Timers = field(default_factory=Timers)
 
 
 @dataclass(slots=True)
@@ -94,19 +108,19 @@ class CheckRunner:
         self._rng = rng
         self._perform = perform
         self._jobs: dict[str, _Job] = {}
-        self._network_queue = Timers()
-        self._program_queue = Timers()
+        self._network = _Queues(NETWORK_RUNS_MAX)
+        self._programs = _Queues(PROGRAM_RUNS_MAX)
         self._alias_queue = Timers()
 
     def start(self, definition: CheckDefinition) -> None:
         """Schedule a check, replacing any with the same ID."""
         self.stop(definition.id)
-        if definition.kind is CheckKind.ALIAS:
-            queue = self._alias_queue
-        else:
-            queue = self._program_queue if definition.runs_programs else self._network_queue
+        queue = self._alias_queue if definition.kind is CheckKind.ALIAS else self._queues_of(definition).prompt
         self._jobs[definition.id] = _Job(definition, queue)
         queue.arm(definition.id, trio.current_time() + self._rng.uniform(0, definition.interval_s))
+
+    def _queues_of(self, definition: CheckDefinition) -> _Queues:
+        return self._programs if definition.runs_programs else self._network
 
     def resume(self, restored: Mapping[str, CheckStatus]) -> None:
         """Make every check due now. Thresholds apply to a change from a restored status."""
@@ -153,8 +167,11 @@ class CheckRunner:
         """Run checks until canceled. After a restart, the checks that were interrupted are due at once."""
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._serve, self._network_queue, NETWORK_RUNS_MAX, nursery)
-                nursery.start_soon(self._serve, self._program_queue, PROGRAM_RUNS_MAX, nursery)
+                for queues in (self._network, self._programs):
+                    slots = trio.Semaphore(queues.runs_max)
+                    slow_slots = trio.Semaphore(int(SLOW_SHARE * queues.runs_max))
+                    nursery.start_soon(self._serve, queues.prompt, (slots,), nursery)
+                    nursery.start_soon(self._serve, queues.slow, (slow_slots, slots), nursery)
                 while True:
                     nursery.start_soon(self._follow_alias, self._jobs[await self._alias_queue.next_due()])
         finally:
@@ -163,20 +180,26 @@ class CheckRunner:
                     job.scope = trio.CancelScope()
                     job.queue.arm(id, trio.current_time())
 
-    async def _serve(self, queue: Timers, runs_max: int, nursery: trio.Nursery) -> None:
-        slots = trio.Semaphore(runs_max)
+    async def _serve(self, queue: Timers, limits: tuple[trio.Semaphore, ...], nursery: trio.Nursery) -> None:
         while True:
-            await slots.acquire()
-            nursery.start_soon(self._run_once, self._jobs[await queue.next_due()], slots)
+            job = self._jobs[await queue.next_due()]
+            for slots in limits:
+                await slots.acquire()
+            nursery.start_soon(self._run_once, job, *limits)
 
-    async def _run_once(self, job: _Job, slots: trio.Semaphore) -> None:
+    async def _run_once(self, job: _Job, *limits: trio.Semaphore) -> None:
+        """Run a check that holds a slot of each limit, and release them."""
         id = job.definition.id
+        began_at = trio.current_time()
         if not job.scope.cancel_called:
             result = INTERNAL_ERROR
             with job.scope, self._supervisor.contain(__name__):
                 result = await self._perform(job.definition)
-        slots.release()
+        for slots in limits:
+            slots.release()
         if not job.scope.cancel_called:
+            queues = self._queues_of(job.definition)
+            job.queue = queues.slow if trio.current_time() - began_at >= SLOW_RUN_S else queues.prompt
             job.scope = trio.CancelScope()
             fraction = self._rng.random() if job.is_startup_run else 1.0
             job.is_startup_run = False

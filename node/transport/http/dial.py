@@ -14,6 +14,7 @@ from typing import Final
 import trio
 
 from shoal.node.process.inherited import close_in_children
+from shoal.node.transport.http.lookups import isolated_lookups
 from shoal.protocol.address import PORT_MAX, format_host_port
 from shoal.protocol.error import first_error
 
@@ -49,8 +50,11 @@ async def dial(address: str) -> trio.SocketStream:
         raise DialError(f"dial tcp: {error}") from None
     for tried in hosts:
         try:
-            stream = await trio.open_tcp_stream(tried, port)
-        except (socket.gaierror, UnicodeError):
+            with isolated_lookups():
+                stream = await trio.open_tcp_stream(tried, port)
+        except socket.gaierror as error:
+            reason = f"dial tcp: lookup {host}: {reason_of(error)}"
+        except UnicodeError:
             reason = f"dial tcp: lookup {host}: no such host"
         except (OSError, ValueError) as error:
             reason = f"dial tcp {format_host_port(tried if host else '', port)}: connect: {reason_of(error)}"
@@ -66,7 +70,7 @@ def reason_of(error: BaseException) -> str:
     cause = error.__cause__
     if isinstance(error, OSError) and error.errno is None and cause is not None:
         return reason_of(cause)
-    if isinstance(error, socket.gaierror):
+    if isinstance(error, socket.gaierror) and error.errno != socket.EAI_AGAIN:
         return "no such host"
     if isinstance(error, trio.BrokenResourceError):
         return reason_of(cause) if cause is not None else "connection broken"

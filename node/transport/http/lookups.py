@@ -1,0 +1,99 @@
+"""Name lookups for checks and webhooks, which must not delay anything else when the name servers go silent.
+
+The system's resolver blocks a thread until it gives up, even after its caller has timed out. Trio takes those threads
+from a pool of 40, which also starts programs and reads the configuration. A few checks that each abandon a lookup per
+run would soon fill it, and then even `localhost` could not be resolved.
+
+Here, each name has at most one lookup under way, which later callers share, and its thread is outside that pool.
+Nothing is cached. Trio's hook for a resolver applies to the whole run, so the lookups of an embedding program are
+passed through.
+"""
+
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import partial
+from math import inf
+from typing import Any, Final
+
+import trio
+
+LOOKUPS_MAX: Final = 512
+"""Names that may be waiting for a name server at once, each in a thread. A lookup of one more fails."""
+LOCALHOST: Final = b"localhost"
+"""It needs no name server, so it is exempt from the limit."""
+
+_Key = tuple[bytes | None, int, int, int, int]
+"""The arguments of `getaddrinfo`, except for the port."""
+
+_is_isolated: ContextVar[bool] = ContextVar("shoal-isolated-lookups", default=False)
+
+
+@contextmanager
+def isolated_lookups() -> Iterator[None]:
+    """Isolate the lookups that Trio makes in this block, unless the program has installed a resolver of its own."""
+    installed = trio.socket.set_custom_hostname_resolver(None)
+    trio.socket.set_custom_hostname_resolver(installed or _Resolver())
+    token = _is_isolated.set(True)
+    try:
+        yield
+    finally:
+        _is_isolated.reset(token)
+
+
+class _Lookup:
+    """One call of the system's resolver."""
+
+    def __init__(self) -> None:
+        self.ended = trio.Event()
+        self.found: list[Any] = []
+        self.error: Exception | None = None
+
+
+class _Resolver(trio.abc.HostnameResolver):
+    """There is one for each Trio run."""
+
+    def __init__(self) -> None:
+        self._pending: dict[_Key, _Lookup] = {}
+        self._threads = trio.CapacityLimiter(inf)
+
+    async def getaddrinfo(
+        self,
+        host: bytes | None,
+        port: bytes | str | int | None,
+        family: int = 0,
+        type: int = 0,
+        proto: int = 0,
+        flags: int = 0,
+    ) -> list[Any]:
+        if not _is_isolated.get():
+            ask = partial(socket.getaddrinfo, host, port, family, type, proto, flags)
+            return await trio.to_thread.run_sync(ask, abandon_on_cancel=True)
+        key = (host, family, type, proto, flags)
+        lookup = self._pending.get(key) or self._start(key)
+        await lookup.ended.wait()
+        if lookup.error is not None:
+            raise lookup.error
+        return [(*kind, (address[0], port, *address[2:])) for *kind, address in lookup.found]
+
+    async def getnameinfo(self, sockaddr: tuple[str, int] | tuple[str, int, int, int], flags: int) -> tuple[str, str]:
+        return await trio.to_thread.run_sync(socket.getnameinfo, sockaddr, flags, abandon_on_cancel=True)
+
+    def _start(self, key: _Key) -> _Lookup:
+        if len(self._pending) >= LOOKUPS_MAX and key[0] != LOCALHOST:
+            raise socket.gaierror(socket.EAI_AGAIN, "Too many lookups are waiting for a name server")
+        lookup = self._pending[key] = _Lookup()
+        # It outlives its callers, so it belongs to no nursery of theirs.
+        trio.lowlevel.spawn_system_task(self._run, key, lookup)
+        return lookup
+
+    async def _run(self, key: _Key, lookup: _Lookup) -> None:
+        host, *options = key
+        ask = partial(socket.getaddrinfo, host, 0, *options)
+        try:
+            lookup.found = await trio.to_thread.run_sync(ask, abandon_on_cancel=True, limiter=self._threads)
+        except Exception as error:  # the callers raise it; in a system task it would end the run
+            lookup.error = error
+        del self._pending[key]
+        lookup.ended.set()
