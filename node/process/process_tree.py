@@ -43,6 +43,6 @@ class ProcessTree:
             process = self._processes[-1]
             with suppress(psutil.Error, OSError):
                 if process.is_running() and process.status() != psutil.STATUS_ZOMBIE:
-                    return process.pid
+                    return int(process.pid)
             self._processes.pop()
         return None
