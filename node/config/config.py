@@ -341,9 +341,10 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "Export a round-trip time series for each member in /metrics.")] = False
     enable_script_checks: Annotated[bool, Setting(Kind.FLAG,
         "Allow checks that run commands on this host or in containers. Anyone who can register a check can then run"
-        " arbitrary commands.")] = False
+        " arbitrary commands, so prefer --enable-local-script-checks.")] = False
     enable_local_script_checks: Annotated[bool, Setting(Kind.FLAG,
-        "Allow such checks only in the agent's configuration files, and not through the HTTP APIs.")] = False
+        "Allow checks that run commands, but only those in the agent's configuration files. Clients of the HTTP APIs "
+        "cannot register one.")] = False
     check_update_interval: Annotated[float, Setting(Kind.GRACE,
         "How often other members are told of a change in only the output of a passing check. 0 tells them of every "
         "change.", is_long=True)] = 300.0
@@ -543,6 +544,11 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
     def has_handlers(self) -> bool:
         """Whether there is any event handler."""
         return bool(self.event_handlers or self.handlers)
+
+    @property
+    def allows_local_scripts(self) -> bool:
+        """Whether the configuration files may define checks that run programs."""
+        return self.enable_local_script_checks or self.enable_script_checks
 
     @property
     def masked_join(self) -> tuple[str, ...]:

@@ -169,7 +169,9 @@ class DefinitionReader:
             if check.service_id and check.service_id not in self._services:
                 raise ConfigError(f"{where} refers to the service {quote(check.service_id)}, which no file defines")
             if check.runs_programs and not scripts_enabled:
-                raise ConfigError(f"{where} runs a program: allow that with enable_script_checks, as a flag or in TOML")
+                raise ConfigError(
+                    f"{where} runs a program: allow that with enable_local_script_checks, as a flag or in TOML"
+                )
         services = tuple(self._services.values())
         checks = tuple(self._checks.values())
         return Definitions(services, checks, self.warnings(), frozenset(self.files.values()), tuple(self._skipped))

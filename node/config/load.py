@@ -109,7 +109,7 @@ def load(flags: Mapping[str, Any], environ: Mapping[str, str]) -> Loaded:
         sources["stay_out"] = Source("variable", BY_KEY["stay_out"].variable)
 
     if files is not None:
-        definitions = files.definitions.finish(scripts_enabled=config.enable_script_checks)
+        definitions = files.definitions.finish(scripts_enabled=config.allows_local_scripts)
         config = replace(config, definitions=definitions, handlers=files.handlers, files=files.files)
     doubts = _doubt_tags(config.tags, sources["tags"]) + failover_warnings(config, sources["failover_datacenters"])
     if doubts:

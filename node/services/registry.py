@@ -64,6 +64,7 @@ class ServiceRegistry:
         rng: Random,
         *,
         scripts_enabled: bool,
+        local_scripts_enabled: bool = False,
         unix_time: Callable[[], float] = wall_time,
         perform: Perform = perform,
         publish: Publish = lambda *_: None,
@@ -78,6 +79,9 @@ class ServiceRegistry:
     ) -> None:
         self._supervisor = supervisor or Supervisor()
         self.scripts_enabled = scripts_enabled
+        """Whether any caller may register a check that runs a program."""
+        self._local_scripts_enabled = local_scripts_enabled or scripts_enabled
+        """Whether configuration files may define one."""
         self.result_count = 0
         """How often the status or output of a check has changed."""
         self._require_large_values = require_large_values
@@ -143,7 +147,7 @@ class ServiceRegistry:
         that authorized the request, if any. It is stored but never published.
 
         Raises:
-            InvalidRequest: a limit is exceeded, or a check runs a program while script checks are disabled.
+            InvalidRequest: a limit is exceeded, or a check runs a program without `enable_script_checks`.
         """
         named_service = name_service(service)
         named_checks = name_checks(named_service, checks)
@@ -176,10 +180,9 @@ class ServiceRegistry:
         registration, this restarts the deregistration timer.
 
         Raises:
-            InvalidRequest: the quota is exceeded, or a check needs `enable_script_checks`, which takes a restart.
+            InvalidRequest: the quota is exceeded, or script checks are disabled; enabling them takes a restart.
         """
-        if not self.scripts_enabled and any(check.runs_programs for check in definitions.checks):
-            raise InvalidRequest("script checks require a restart with enable_script_checks")
+        self.check_scripts(definitions.checks, is_configured=True)
         async with self._lock:
             edit = self._inventory.plan_configured(definitions.services, definitions.checks)
             changes = tuple(self._inventory.describe(edit))
@@ -239,10 +242,19 @@ class ServiceRegistry:
         self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
         await self._states.save(check_id, local.definition.ttl_s, status, local.last_output)
 
-    def check_scripts(self, definitions: Iterable[CheckDefinition]) -> None:
-        """Raise InvalidRequest if a check runs a program and script checks are disabled."""
-        if not self.scripts_enabled and any(definition.runs_programs for definition in definitions):
-            raise InvalidRequest("Scripts are disabled on this agent; to enable, configure 'enable_script_checks'")
+    def check_scripts(self, definitions: Iterable[CheckDefinition], *, is_configured: bool = False) -> None:
+        """Raise InvalidRequest if a check may not run its program. `is_configured` means that a file defines it."""
+        is_allowed = self._local_scripts_enabled if is_configured else self.scripts_enabled
+        if is_allowed or not any(definition.runs_programs for definition in definitions):
+            return
+        if is_configured:
+            raise InvalidRequest("script checks require a restart with enable_local_script_checks")
+        if self._local_scripts_enabled:
+            raise InvalidRequest(
+                "Scripts are disabled on this agent from remote calls; define the check in a configuration file, "
+                "or configure 'enable_script_checks'"
+            )
+        raise InvalidRequest("Scripts are disabled on this agent; to enable, configure 'enable_script_checks'")
 
     # --- applying -------------------------------------------------------------------------------
 

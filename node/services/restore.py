@@ -139,7 +139,9 @@ def _restore(
         initial = changed.get(id, definition).status if is_configured or id in changed else None
         status = initial or CheckStatus.CRITICAL
         with _dropping("check", id, dropped.checks):
-            _restore_check(registry, _stored_under(id, check_definition(definition)), status, states.get(id))
+            checked = _stored_under(id, check_definition(definition))
+            registry.check_scripts([checked], is_configured=is_configured)
+            _restore_check(registry, checked, status, states.get(id))
     dropped.states |= {id: None for id in found.states if id not in states}
     for id, reason in found.maintenance.items():
         with _dropping("maintenance", id, dropped.maintenance):
@@ -162,7 +164,6 @@ def _restore_check(
     registry: ServiceRegistry, definition: CheckDefinition, status: CheckStatus, state: StoredState | None
 ) -> None:
     _check_service(registry, definition.service_id)
-    registry.check_scripts([definition])
     if state is None:
         check = replace(definition.initial_check(), status=status)
     else:

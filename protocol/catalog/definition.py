@@ -104,7 +104,7 @@ class CheckDefinition:
 
     @property
     def runs_programs(self) -> bool:
-        """Whether it needs `enable_script_checks`."""
+        """Whether it needs `enable_script_checks` or, in a configuration file, `enable_local_script_checks`."""
         return bool(self.args) or bool(self.docker_container)
 
     def checked(self) -> Self:

@@ -128,7 +128,12 @@ def _check_stored_state(config: Config, store: Store) -> Config:
     if stored is not None and config.key_file is not None:
         check_cluster(store, stored, read_key_file(config.key_file), config.key_file)
     open_licensing(config, store)
-    registry = ServiceRegistry(ServiceStore(store), Random(0), scripts_enabled=config.enable_script_checks)
+    registry = ServiceRegistry(
+        ServiceStore(store),
+        Random(0),
+        scripts_enabled=config.enable_script_checks,
+        local_scripts_enabled=config.enable_local_script_checks,
+    )
     trio.run(lambda: restore_services(registry, config, is_dry_run=True))
     changes = surviving_changes(store.load_own().tag_changes, store.load_configured_tags(), config.tags)
     tags = {key: value for key, value in {**config.tags, **changes}.items() if value is not None}

@@ -32,7 +32,7 @@ class ConfigFile:
             config = Config.from_read({**self._files.settings, **settings})
             if "failover_datacenters" in self.settings:
                 found += failover_warnings(config, Source("file", str(self._path)))
-            self._files.definitions.finish(scripts_enabled=config.enable_script_checks)
+            self._files.definitions.finish(scripts_enabled=config.allows_local_scripts)
         except ConfigError as error:
             found.append(f"an agent would not start with this file alone: {error}")
         return found
@@ -41,7 +41,8 @@ class ConfigFile:
         """Return the services and checks, for a machine that is about to run them."""
         if self._path is None:
             raise InvalidRequest('run_services needs a file: pass config="shoal.toml" to simulate')
-        defined = self._files.definitions.finish(scripts_enabled=settings.get("enable_script_checks", False))
+        allows_scripts = any(settings.get(key) for key in ("enable_local_script_checks", "enable_script_checks"))
+        defined = self._files.definitions.finish(scripts_enabled=allows_scripts)
         if not defined.services:
             raise InvalidRequest(f"{self._path} defines no service")
         self._has_run_services = True

@@ -27,7 +27,11 @@ WEB = Service("web1", "web", ("a",), "10.0.0.1", 80, tagged_addresses=(("lan", "
 async def open_services(config, store, rng=None, unix_time=wall_time):
     """Return a restored registry that belongs to no node, and so publishes nothing."""
     registry = ServiceRegistry(
-        ServiceStore(store), rng or new_rng(), scripts_enabled=config.enable_script_checks, unix_time=unix_time
+        ServiceStore(store),
+        rng or new_rng(),
+        scripts_enabled=config.enable_script_checks,
+        local_scripts_enabled=config.enable_local_script_checks,
+        unix_time=unix_time,
     )
     await restore_services(registry, config, unix_time)
     return registry

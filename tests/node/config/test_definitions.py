@@ -80,11 +80,12 @@ def test_unsupported_check_type_is_named_in_the_error(tmp_path: Path) -> None:
         load_text(tmp_path, text, "json")
 
 
-def test_script_checks_need_enable_script_checks(tmp_path: Path) -> None:
+@pytest.mark.parametrize("setting", ["enable_script_checks", "enable_local_script_checks"])
+def test_script_checks_need_a_setting(tmp_path: Path, setting: str) -> None:
     text = '[[check]]\nname = "disk"\nargs = ["df"]\ninterval = "10s"\n'
-    [check] = load_text(tmp_path, text, enable_script_checks=True).checks
+    [check] = load_text(tmp_path, text, **{setting: True}).checks
     assert check == CheckDefinition("disk", "disk", args=("df",), interval_s=10.0)
-    with pytest.raises(ConfigError, match='check "disk" runs a program: allow that with enable_script_checks'):
+    with pytest.raises(ConfigError, match='check "disk" runs a program: allow that with enable_local_script_checks'):
         load_text(tmp_path, text)
 
 

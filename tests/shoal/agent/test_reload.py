@@ -92,7 +92,7 @@ async def test_reload_replaces_runtime_tags_that_the_configuration_changes(tmp_p
         ('[tags]\nrole = "db"\n[[service]]\nname = "x"\nport = 70000', 'service "x": Invalid service port 70000'),
         (
             'enable_script_checks = true\n[[check]]\nname = "df"\nargs = ["df"]\ninterval = "9s"',
-            "require a restart with enable_script_checks",
+            "require a restart with enable_local_script_checks",
         ),
         ('license = "/nowhere"', "switching from the open license"),
         ("[tags]\n" + "".join(f'k{number} = "{"v" * 200}"\n' for number in range(30)), "tags"),

@@ -85,7 +85,7 @@ def test_production_file_gives_its_settings_and_nothing_of_its_host(tmp_path):
         return await configs(sim)
 
     zone_settings = {"dc2": {"datacenter": "dc2"}}
-    with pytest.warns(UserWarning, match="enable_script_checks"):  # the agent may have it as a flag
+    with pytest.warns(UserWarning, match="enable_local_script_checks"):  # the agent may have it as a flag
         found = simulate(
             script, {"a": 1, "dc2": 1}, config=tmp_path / "shoal.toml", restart_grace=1, zone_settings=zone_settings
         ).value
@@ -163,3 +163,19 @@ def test_file_gets_the_warnings_of_the_agent(tmp_path, above):
         result = simulate(configs, 1, config=file)
     assert [str(one.message) for one in caught] == [expected]
     assert expected in str(result)
+
+
+def test_script_checks_from_the_file_are_simulated(tmp_path):
+    (tmp_path / "shoal.toml").write_text("""
+        enable_local_script_checks = true
+        [[service]]
+        name = "db"
+        check = { args = ["false"], interval = "5s" }
+    """)
+
+    async def script(sim):
+        await sim.run_services()
+        await trio.sleep(10)
+        return await sim["a1"].node.instances("db")
+
+    assert len(simulate(script, {"a": 1}, config=tmp_path / "shoal.toml").value) == 1
