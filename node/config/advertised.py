@@ -9,7 +9,7 @@ from contextlib import suppress
 from ipaddress import ip_network
 
 from shoal.node.config.consul.candidates import report_candidates
-from shoal.node.config.consul.host_addresses import HostAddress, default_interface, list_addresses
+from shoal.node.config.consul.host_addresses import HostAddress, default_interface, keep_most_stable, list_addresses
 from shoal.node.config.consul.sockaddr import expand
 from shoal.node.config.interface import interface_host
 from shoal.node.config.translation import Translation, complete_address
@@ -25,6 +25,7 @@ def choose_as_consul(version: int) -> HostAddress:
     """Return the only private IPv4 or public IPv6 address. Raises ValueError where Consul would not start."""
     wants_private = version == 4
     found = [one for one in _active_addresses(version) if _is_private_for_consul(one) == wants_private]
+    found = keep_most_stable(found)
     kind = "private IPv4" if wants_private else "public IPv6"
     if not found:
         raise ValueError(f"this machine has no {kind} address")

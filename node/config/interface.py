@@ -5,11 +5,13 @@ from socket import AF_INET, AF_INET6
 
 import psutil
 
+from shoal.node.runtime.stable_address import find_drawbacks
+
 
 def interface_host(name: str) -> str | None:
     """Return an interface's first IPv4 address, or else its first IPv6 address. None if there is no such interface.
 
-    Link-local addresses are skipped.
+    Link-local addresses are skipped, and a stable IPv6 address is preferred to any other.
 
     Raises:
         ValueError: the interface has no usable address, or the interfaces cannot be listed.
@@ -24,4 +26,4 @@ def interface_host(name: str) -> str | None:
     usable = [ip for ip in found if not ip.is_link_local]
     if not usable:
         raise ValueError(f"the interface {name} has no usable IP address: bring it up first, or specify an address")
-    return str(min(usable, key=lambda ip: ip.version))
+    return str(min(usable, key=lambda ip: (ip.version, find_drawbacks(ip))))

@@ -3,6 +3,8 @@
 Members send every datagram, even an ack, to the advertised address. While datagrams arrive, the address works, and
 suspicions have another cause, such as a stall. An address that stops working is replaced by the one on the route to the
 members. That differs from the default route's if, for example, a VPN is up.
+
+A temporary or deprecated IPv6 address is replaced before it expires, as soon as the route has a better one.
 """
 
 import logging
@@ -13,6 +15,7 @@ from typing import NamedTuple
 import trio
 
 from shoal.node.process.periodic import sleep_until_due
+from shoal.node.runtime.stable_address import STABLE, find_drawbacks
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard, source_host
 from shoal.protocol.address import Address, is_loopback
@@ -68,10 +71,9 @@ class AddressWatch:
                 self.check()
 
     def check(self) -> None:
-        """Replace the advertised address if it has stopped working, or else warn if it seems wrong."""
+        """Replace the advertised address if it has stopped working or will expire, or else warn if it seems wrong."""
         advertised = self._driver.engine.local.profile.address
-        should_move = self._follows_route and self._has_stopped_working(advertised)
-        if should_move and (found := self._find_address(advertised)) != advertised:
+        if self._follows_route and (found := self._choose_address(advertised)) != advertised:
             self._move(advertised, found)
         elif not is_wildcard(self._bound) and not is_own_host(self._bound.host):
             _log.warning("this machine no longer has the address %s: restart with a different --bind", self._bound.host)
@@ -81,6 +83,19 @@ class AddressWatch:
                 "allow UDP and TCP traffic, or set --advertise to the address that they see",
                 advertised,
             )
+
+    def _choose_address(self, advertised: Address) -> Address:
+        """Return the address to advertise from now on, which is usually the current one."""
+        if self._has_stopped_working(advertised):
+            return self._find_address(advertised)
+        current_ip = ip_address(advertised.host)
+        drawbacks = find_drawbacks(current_ip)
+        if drawbacks == STABLE:
+            return advertised
+        found = self._find_address(advertised)
+        found_ip = ip_address(found.host)
+        is_better = found_ip.version == current_ip.version and find_drawbacks(found_ip) < drawbacks
+        return found if is_better else advertised
 
     def _has_stopped_working(self, advertised: Address) -> bool:
         """Return whether the machine lost the address, or no datagram arrived throughout the recent suspicions."""

@@ -10,6 +10,7 @@ import trio
 
 from shoal.node.runtime.host import current_host
 from shoal.node.runtime.sockets import family_of, is_dual_stack, needs_zone, socket_address
+from shoal.node.runtime.stable_address import prefer_stable_source
 from shoal.protocol.address import Address, canonical_host, each_address, is_loopback, split_host_port
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import truncate
@@ -138,10 +139,14 @@ def default_route_host(version: int) -> str | None:
 def source_host(destination: str) -> str | None:
     """Return this machine's address on the route to an IP address; None if there is none that can be advertised.
 
-    A UDP socket is connected, which asks the kernel for a route and sends nothing.
+    A UDP socket is connected, which asks the kernel for a route and sends nothing. A stable IPv6 address is preferred
+    to a temporary one.
     """
+    family = family_of(destination)
     try:
-        with current_host().open_socket(family_of(destination), socket.SOCK_DGRAM) as probe:
+        with current_host().open_socket(family, socket.SOCK_DGRAM) as probe:
+            if family == socket.AF_INET6:
+                prefer_stable_source(probe)
             probe.connect((destination, _ROUTE_PROBE_PORT))
             host: str = probe.getsockname()[0]
     except OSError:

@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -76,3 +77,27 @@ def test_host_needs_no_address_settings(stack, tmp_path, hosts, advertised):
     listening, _ = start(stack, tmp_path, {"SHOAL_CONFIG": str(tmp_path / "etc/shoal.toml")})
     assert listening["advertise"] == str(Address(advertised, 7946))
     assert request(f"http://{Address(advertised, 4646)}", "GET", "/readyz", timeout_s=20).status == 200
+
+
+def add_privacy_address():
+    """Give the namespace a stable address, and a temporary one that the kernel prefers as the source."""
+    configure()
+    for name, value in (("use_tempaddr", "2"), ("accept_dad", "0")):
+        Path("/proc/sys/net/ipv6/conf/eth0", name).write_text(value)
+    commands = f"address add {V6}/64 dev eth0 mngtmpaddr nodad\nroute add ::/0 dev eth0"
+    subprocess.run(["ip", "-batch", "-"], input=commands, text=True, check=True)
+
+    def is_source_temporary():
+        route = subprocess.run(["ip", "route", "get", "2001:db8::1"], capture_output=True, text=True, check=True)
+        return "src fd09:" in route.stdout and f"src {V6} " not in route.stdout
+
+    wait_until("the kernel prefers the temporary address", is_source_temporary, 20)
+
+
+@pytest.mark.parametrize("environ", [{}, {"SHOAL_BIND": "eth0"}], ids=["route", "interface"])
+def test_host_with_privacy_addresses_advertises_its_stable_one(stack, tmp_path, environ):
+    add_privacy_address()
+    write_key_file(tmp_path / "cluster.key")
+    own = {"SHOAL_KEY_FILE": str(tmp_path / "cluster.key")}
+    listening, _ = start(stack, tmp_path, environ | own)
+    assert listening["advertise"] == str(Address(V6, 7946))

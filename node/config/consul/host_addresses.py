@@ -7,6 +7,8 @@ from socket import AF_INET, AF_INET6
 
 import psutil
 
+from shoal.node.runtime.stable_address import STABLE, Drawbacks, find_drawbacks
+
 ROUTES = Path("/proc/net/route")
 _ANY = "00000000"
 _DOCUMENTATION = tuple(map(ip_network, ("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "2001:db8::/32")))
@@ -21,6 +23,7 @@ class HostAddress:
     prefix_length: int
     flags: frozenset[str]
     """Those of the interface, such as "up" and "loopback"."""
+    drawbacks: Drawbacks = STABLE
 
     @property
     def is_forwardable(self) -> bool:
@@ -37,6 +40,8 @@ class HostAddress:
 def list_addresses() -> list[HostAddress]:
     """Return the addresses in the order of their interfaces, except link-local IPv6 ones, which need a zone.
 
+    A temporary address is also left out if its network has a better one. It would expire in the imported file.
+
     Raises:
         ValueError: the interfaces cannot be listed.
     """
@@ -51,8 +56,27 @@ def list_addresses() -> list[HostAddress]:
         for one in addresses:
             if one.family == AF_INET or (one.family == AF_INET6 and not ip_address(one.address).is_link_local):
                 prefix_length = int(ip_address(one.netmask or 0)).bit_count()
-                found.append(HostAddress(name, ip_address(one.address), prefix_length, flags.get(name, frozenset())))
-    return found
+                ip = ip_address(one.address)
+                found.append(HostAddress(name, ip, prefix_length, flags.get(name, frozenset()), find_drawbacks(ip)))
+    return [one for one in found if not _is_superseded(one, found)]
+
+
+def _is_superseded(address: HostAddress, everything: list[HostAddress]) -> bool:
+    if not address.drawbacks.is_temporary:
+        return False
+    network = ip_network((address.ip, address.prefix_length), strict=False)
+    return address not in keep_most_stable([one for one in everything if one.ip in network])
+
+
+def keep_most_stable(addresses: list[HostAddress]) -> list[HostAddress]:
+    """Return the addresses in order, without those for which the same interface and IP version have a better one."""
+
+    def has_better(address: HostAddress) -> bool:
+        same_interface = (one for one in addresses if one.interface == address.interface)
+        rivals = (one for one in same_interface if one.ip.version == address.ip.version)
+        return any(one.drawbacks < address.drawbacks for one in rivals)
+
+    return [one for one in addresses if not has_better(one)]
 
 
 def default_interface() -> str:

@@ -1,6 +1,7 @@
 """Evaluates the common go-sockaddr templates, such as `{{ GetPrivateIP }}`, with this machine's interfaces.
 
 A template is a source of addresses, followed by filters and sorts. It ends by taking the first address, or all of them.
+Unlike go-sockaddr, Shoal passes over an IPv6 address that will expire if the interface has a stable one.
 """
 
 import re
@@ -8,7 +9,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from shoal.node.config.consul.host_addresses import HostAddress, default_interface, default_interfaces, list_addresses
+from shoal.node.config.consul.host_addresses import (
+    HostAddress,
+    default_interface,
+    default_interfaces,
+    keep_most_stable,
+    list_addresses,
+)
 
 TEMPLATE = re.compile(r"\{\{-?([^{}]*?)-?\}\}")
 _INTERFACE_IP = re.compile(r'\s*\{\{-?\s*GetInterfaceIP\s+["`]([\w.:-]+)["`]\s*-?\}\}\s*')
@@ -41,7 +48,7 @@ def find_interface(text: str) -> str | None:
         names = {one.interface for one in list_addresses() if _has_name(one, found[1])}
         if names and found[1] not in names:  # it is a pattern, such as "eth"
             return None
-        candidates = _read_source(["GetInterfaceIPs", found[1]])
+        candidates = keep_most_stable(_read_source(["GetInterfaceIPs", found[1]]))
         preferred = [one for one in candidates if one.ip.version == candidates[0].ip.version]
         if len(preferred) > 1:
             return None
@@ -99,7 +106,7 @@ def _read_candidates(words: list[str]) -> list[HostAddress]:
 def _usable_addresses(pattern: str) -> list[HostAddress]:
     """Return the addresses among which `GetInterfaceIP` chooses."""
     named = [one for one in _read_source(["GetInterfaceIPs", pattern]) if not one.ip.is_link_local]
-    return [one for one in named if one.is_forwardable] or named
+    return keep_most_stable([one for one in named if one.is_forwardable] or named)
 
 
 def _evaluate(pipeline: str) -> str:
@@ -137,7 +144,7 @@ def _read_source(words: list[str]) -> list[HostAddress]:
             if parts[2] == "IPs":
                 return _sort(found, "type,size")
             found = _sort([one for one in found if "up" in one.flags], "default,type,size")
-            return found[:1] if parts[2] == "IP" else found
+            return keep_most_stable(found)[:1] if parts[2] == "IP" else found
     raise ValueError(_UNSUPPORTED)
 
 
@@ -150,11 +157,11 @@ def _apply(stage: list[str], found: list[HostAddress]) -> list[HostAddress]:
         case ["sort", keys]:
             return _sort(found, keys)
         case ["limit", number] if number.isdecimal():
-            return found[: int(number)]
+            return keep_most_stable(found)[:1] if int(number) == 1 else found[: int(number)]
         case ["offset", number] if number.isdecimal():
             return found[int(number) :]
         case ["attr", "address"]:
-            return found[:1]
+            return keep_most_stable(found)[:1]
         case ["join", "address", " "]:
             return found
     raise ValueError(_UNSUPPORTED)

@@ -11,6 +11,7 @@ from shoal.node.transport.address_watch import REFUTATION_WINDOW_S, REFUTATIONS_
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Changed, ChangeKind, PersistContact, Refuted
 from tests.node.node_harness import NodeHarness
+from tests.support.address_flags import DEPRECATED, TEMPORARY, fake_address_flags
 
 PORT = 7946
 OLD, NEW = "10.0.0.5", "10.0.0.9"
@@ -179,3 +180,27 @@ async def test_occasional_refutations_log_no_warning(
         mock_clock.jump(REFUTATION_WINDOW_S / (REFUTATIONS_MIN - 1) + 1)
     watch.check()
     assert caplog.text == ""
+
+
+@pytest.mark.parametrize(
+    ("old_flags", "new_flags", "is_configured", "moves"),
+    [
+        (TEMPORARY, 0, False, True),
+        (DEPRECATED, 0, False, True),
+        (TEMPORARY | DEPRECATED, TEMPORARY, False, True),
+        (TEMPORARY, TEMPORARY, False, False),
+        (0, 0, False, False),
+        (TEMPORARY, 0, True, False),
+    ],
+)
+async def test_expiring_address_is_replaced_while_it_still_works(
+    make, own_hosts, monkeypatch, tmp_path, old_flags, new_flags, is_configured, moves
+):
+    old, new = Address("fd00::5", PORT), Address("fd00::9", PORT)
+    own_hosts |= {old.host, new.host}
+    monkeypatch.setattr(resolver, "default_route_host", {6: new.host}.get)
+    fake_address_flags(monkeypatch, tmp_path / "if_inet6", {old.host: old_flags, new.host: new_flags})
+    node, watch = make("::", old if is_configured else None)
+    node.driver.perform(node.engine.set_address(node.driver.now, old))
+    watch.check()
+    assert advertised(node) == (new if moves else old)
