@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from shoal.node.config.config import BY_KEY
+from shoal.node.config.handler_spec import parse_spec
 from shoal.node.config.parse import ConfigError, has_shape, parse_duration, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
 from shoal.node.config.suggestion import suggest
@@ -118,7 +119,7 @@ class SerfTranslation(Translation):
         self._translate_timeouts()
         self._translate_key()
         self._translate_rpc()
-        self.add("event_handlers", "event_handlers", serf.get("event_handlers", ()))
+        self._translate_handlers()
         for key in serf:
             if key in NO_COUNTERPART:
                 self.notes.append(f"{key} has no counterpart. {NO_COUNTERPART[key]}")
@@ -213,6 +214,12 @@ class SerfTranslation(Translation):
                 f"{source} differ. `reap_after` covers both failed and left members, so it was set to the longer of "
                 "the two."
             )
+
+    def _translate_handlers(self) -> None:
+        self.add("event_handlers", "event_handlers", self._serf.get("event_handlers", ()))
+        handlers = read_value(BY_KEY["event_handlers"], self.settings.get("event_handlers", []), "event_handlers")
+        if any(parse_spec(handler).script for handler in handlers):
+            self.require_drop_in("event_handlers")
 
     def _translate_key(self) -> None:
         given = " and ".join(key for key in ("encrypt_key", "keyring_file") if key in self._serf)

@@ -20,6 +20,11 @@ from shoal.protocol.escape import escape
 
 COMMENT_WIDTH = 100
 
+_DROP_IN_ADVICE = (
+    "the systemd unit's sandbox hides processes and files from script checks, handlers and `exec:` seeds. Install the "
+    'drop-in programs.conf; see "Let the agent run programs" in deploy/README.md.'
+)
+
 
 class Translation:
     """The Shoal settings for another product's configuration."""
@@ -65,6 +70,11 @@ class Translation:
         """Extend a list one item at a time, so that an invalid item does not cost the others."""
         for item in items:
             self.set(source, key, [*self.settings.get(key, ()), item])
+
+    def require_drop_in(self, source: str) -> None:
+        """Tell the operator, only once, that programs need the systemd unit's drop-in."""
+        if not any(note.endswith(_DROP_IN_ADVICE) for note in self.notes):
+            self.notes.append(f"{source}: {_DROP_IN_ADVICE}")
 
     def require_key(self, reason: str) -> None:
         """Tell the operator to create a cluster key."""

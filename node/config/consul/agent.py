@@ -9,6 +9,7 @@ from typing import Any
 from shoal.node.config.advertised import choose_as_consul, keep_advertised
 from shoal.node.config.consul.access import translate_access
 from shoal.node.config.consul.candidates import report_candidates, report_interface_candidates
+from shoal.node.config.consul.checks import translate_check_tls
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.consul.keys import NO_COUNTERPART, TOP_LEVEL
 from shoal.node.config.consul.services import translate_definitions
@@ -28,6 +29,8 @@ _SAME_VALUE = {
     "rejoin_after_leave": "rejoin_after_leave",
     "reconnect_timeout": "reap_after",
     "enable_script_checks": "enable_script_checks",
+    "enable_local_script_checks": "enable_local_script_checks",
+    "check_update_interval": "check_update_interval",
     "dns_config.node_ttl": "dns_node_ttl",
     "dns_config.soa.min_ttl": "dns_negative_ttl",
     "dns_config.only_passing": "dns_only_passing",
@@ -51,13 +54,8 @@ def translate_consul(consul: ConsulConfig) -> Translation:
         result.require_key("encrypt: Consul's key cannot be reused.")
     else:
         result.require_key("encrypt is not set, but Shoal needs a key.")
-    if values.get("enable_local_script_checks") and not values.get("enable_script_checks"):
-        result.settings.pop("enable_script_checks", None)
-        result.pending["enable_script_checks"] = True
-        result.notes.append(
-            "enable_local_script_checks has no counterpart. `enable_script_checks` also lets HTTP clients register "
-            "scripts, so uncomment it only with `acl`, or if you trust all of them."
-        )
+    translate_check_tls(consul, result)
+    _advise_on_scripts(values, result)
     if "advertise_reconnect_timeout" in values:
         result.pending["ephemeral"] = True
         result.notes.append(
@@ -66,6 +64,8 @@ def translate_consul(consul: ConsulConfig) -> Translation:
         )
     translate_definitions(consul, result)
     _list_others(consul.others, result)
+    if "watches" in consul.others:
+        result.require_drop_in("watches")
     return result
 
 
@@ -86,6 +86,17 @@ def _translate_simple(values: Mapping[str, Any], result: Translation) -> None:
             result.set(source, "region", value)
         else:
             result.set(source, "tags", result.settings.get("tags", {}) | {key: value})
+
+
+def _advise_on_scripts(values: Mapping[str, Any], result: Translation) -> None:
+    if values.get("enable_script_checks"):
+        result.notes.append(
+            "enable_script_checks: as in Consul, any client that can register a check can run programs. If your "
+            "scripts are all in files, use `enable_local_script_checks` instead."
+        )
+        result.require_drop_in("enable_script_checks")
+    elif values.get("enable_local_script_checks"):
+        result.require_drop_in("enable_local_script_checks")
 
 
 def _translate_gossip(values: Mapping[str, Any], result: Translation) -> None:
@@ -146,6 +157,7 @@ def _add_seed(source: str, seed: str, port: int, result: Translation) -> None:
             f"{source} was left out. Instead of cloud auto-join, add `exec:COMMAND` to `join`, with a command that "
             f"prints the addresses and port {port}."
         )
+        result.require_drop_in("cloud auto-join")
     elif (
         is_seed_source(seed) or is_seed_source(address) or not _PLAIN_ADDRESS.fullmatch(address) or " " in seed.strip()
     ):

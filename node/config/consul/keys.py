@@ -5,18 +5,20 @@ TRANSLATED: dict[str, type] = {
     for kind, keys in {
         str: """
             node_name datacenter data_dir log_level reconnect_timeout encrypt domain alt_domain
-            advertise_reconnect_timeout
+            advertise_reconnect_timeout check_update_interval
             bind_addr serf_lan advertise_addr client_addr addresses.http addresses.https addresses.dns
             dns_config.node_ttl acl.default_policy acl_default_policy acl_datacenter
             cert_file key_file ca_file ca_path tls_min_version
             tls.defaults.cert_file tls.defaults.key_file tls.defaults.ca_file tls.defaults.ca_path
             tls.defaults.tls_min_version
             tls.https.cert_file tls.https.key_file tls.https.ca_file tls.https.ca_path tls.https.tls_min_version
+            tls.internal_rpc.cert_file tls.internal_rpc.key_file tls.internal_rpc.ca_file tls.internal_rpc.ca_path
         """,
         bool: """
             log_json leave_on_terminate rejoin_after_leave disable_coordinates enable_script_checks
             enable_local_script_checks dns_config.only_passing dns_config.enable_truncate acl.enabled
             verify_incoming verify_incoming_https tls.defaults.verify_incoming tls.https.verify_incoming
+            enable_agent_tls_for_checks
         """,
         int: "ports.serf_lan ports.http ports.https ports.dns dns_config.a_record_limit dns_config.soa.min_ttl",
         list: "retry_join start_join recursors http_config.block_endpoints http_config.allow_write_http_from",
@@ -52,7 +54,7 @@ NO_COUNTERPART = {
         auto_config encrypt_verify_incoming encrypt_verify_outgoing disable_keyring_file""": (
             "Traffic between nodes is always encrypted and authenticated, with the cluster key."
         ),
-        """tls tls_cipher_suites tls_prefer_server_cipher_suites enable_agent_tls_for_checks""": (
+        "tls tls_cipher_suites tls_prefer_server_cipher_suites": (
             "Shoal's TLS settings are the files and the minimum version."
         ),
         "serf_lan_allowed_cidrs": "Any host with the cluster key can join. Restrict addresses with a firewall.",
@@ -70,7 +72,7 @@ NO_COUNTERPART = {
         """partition segment segments license_path audit reporting cloud locality experiments""": (
             "Shoal does not have this feature."
         ),
-        """addresses ports dns_config http_config limits cache unix_sockets pid_file enable_debug check_update_interval
+        """addresses ports dns_config http_config limits cache unix_sockets pid_file enable_debug
         check_output_max_size discard_check_output discovery_max_stale default_query_time max_query_time
         disable_anonymous_signature disable_update_check disable_remote_exec disable_http_unprintable_char_filter
         use_streaming_backend auto_reload_config default_intention_policy""": ("Shoal has no such setting."),

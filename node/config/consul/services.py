@@ -59,7 +59,7 @@ def _claim_ids(defined: Definitions, taken: set[str], file: Path) -> None:
 def _add_tables(tables: list[tuple[str, Definitions]], incomplete: set[str], result: Translation) -> None:
     """Add the tables. A service that would lack a check is commented out, because it would seem healthy."""
     forbidden = []
-    if not result.settings.get("enable_script_checks"):
+    if not (result.settings.get("enable_local_script_checks") or result.settings.get("enable_script_checks")):
         for _, defined in tables:
             forbidden += [check for check in defined.checks if check.runs_programs]
     held_back = incomplete | {check.service_id for check in forbidden}
@@ -79,8 +79,9 @@ def _add_tables(tables: list[tuple[str, Definitions]], incomplete: set[str], res
     if forbidden:
         result.notes.append(
             "check: those that run a program, and their services, are commented out. Uncomment them together with "
-            "`enable_script_checks = true`."
+            "`enable_local_script_checks = true`."
         )
+        result.require_drop_in("check")
     if incomplete:
         result.notes.append("service: any service whose check was left out is commented out.")
     if tables:

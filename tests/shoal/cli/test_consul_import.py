@@ -244,7 +244,13 @@ def test_definitions_mean_the_same_in_toml(convert):
 
 
 def test_local_script_checks_are_not_opened_to_the_api(convert):
-    settings, result = convert(SERVICES, {"enable_local_script_checks": True})
+    settings, _ = convert(SERVICES, {"enable_local_script_checks": True}, command="check")
+    assert settings.keys() == {*DEFAULTS, "enable_local_script_checks", "service", "check"}
+    assert _load("shoal.toml").checks == _load("in/0.hcl").checks
+
+
+def test_script_checks_that_consul_forbids_are_commented_out(convert):
+    settings, result = convert(SERVICES)
     assert settings.keys() == {*DEFAULTS, "service"}
     assert [service["name"] for service in settings["service"]] == ["web"]
 
