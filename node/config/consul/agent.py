@@ -10,6 +10,7 @@ from shoal.node.config.advertised import choose_as_consul, keep_advertised
 from shoal.node.config.consul.access import translate_access
 from shoal.node.config.consul.candidates import report_candidates, report_interface_candidates
 from shoal.node.config.consul.checks import translate_check_tls
+from shoal.node.config.consul.defaults import translate_defaults
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.consul.keys import NO_COUNTERPART, TOP_LEVEL
 from shoal.node.config.consul.services import translate_definitions
@@ -63,7 +64,8 @@ def translate_consul(consul: ConsulConfig) -> Translation:
             "no alert, and it is forgotten after five minutes."
         )
     translate_definitions(consul, result)
-    _list_others(consul.others, result)
+    translate_defaults(consul, result)
+    _list_others(["server", *consul.others] if values.get("server") else consul.others, result)
     if "watches" in consul.others:
         result.require_drop_in("watches")
     return result

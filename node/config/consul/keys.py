@@ -18,7 +18,7 @@ TRANSLATED: dict[str, type] = {
             log_json leave_on_terminate rejoin_after_leave disable_coordinates enable_script_checks
             enable_local_script_checks dns_config.only_passing dns_config.enable_truncate acl.enabled
             verify_incoming verify_incoming_https tls.defaults.verify_incoming tls.https.verify_incoming
-            enable_agent_tls_for_checks
+            enable_agent_tls_for_checks server
         """,
         int: "ports.serf_lan ports.http ports.https ports.dns dns_config.a_record_limit dns_config.soa.min_ttl",
         list: "retry_join start_join recursors http_config.block_endpoints http_config.allow_write_http_from",
@@ -26,7 +26,7 @@ TRANSLATED: dict[str, type] = {
     }.items()
     for key in keys.split()
 }
-"""The settings that have a counterpart, with their types."""
+"""The settings that have a counterpart, with their types. `server` has none, but some defaults depend on it."""
 BLOCKS = frozenset(key.rsplit(".", depth)[0] for key in TRANSLATED for depth in range(1, key.count(".") + 1))
 """The blocks that contain such a setting."""
 

@@ -15,7 +15,10 @@ from tests.shoal.cli.fake_host import fake_host
 from tests.support.certificate import Authority
 
 SECRET = "correct-horse-battery"
-DEFAULTS = {"bind": "0.0.0.0:8301", "consul_http": "127.0.0.1:8500", "dns": "127.0.0.1:8600"}
+DEFAULTS = {
+    "bind": "0.0.0.0:8301", "consul_http": "127.0.0.1:8500", "dns": "127.0.0.1:8600", "dns_truncate": False,
+    "dns_domains": ["consul"], "reap_after": "72h",
+}  # fmt: skip
 CLIENT = """
 datacenter = "east"
 node_name = "n1"
@@ -143,7 +146,8 @@ def test_serfs_directory_is_imported(convert):
 
 
 def test_every_other_setting_is_listed_without_its_value(convert):
-    paths = [*(NO_COUNTERPART.keys() - BLOCKS), "acl.tokens", "dns_config.allow_stale", "datacentre", "encrypt"]
+    ignored = NO_COUNTERPART.keys() - BLOCKS - {"server"}  # a Boolean, which test_import_defaults.py covers
+    paths = [*ignored, "acl.tokens", "dns_config.allow_stale", "datacentre", "encrypt"]
     seeds = [f"provider=aws secret_access_key={SECRET}", f"exec:list {SECRET}", f"file:/{SECRET}", f"a b={SECRET}"]
     lines = [path.replace(".", " { ") + f' = "{SECRET}"' + " }" * path.count(".") for path in paths]
     settings, result = convert("\n".join(lines), {"retry_join": seeds})
