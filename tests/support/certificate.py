@@ -39,6 +39,16 @@ class Authority:
         )
         return cls(folder, certificate, key)
 
+    def delegate(self, folder: Path) -> Self:
+        """Make an intermediate authority in a new folder."""
+        folder.mkdir()
+        certificate, key = folder / "ca.pem", folder / "ca.key"
+        _openssl(
+            *("req", "-x509", *NEW_KEY, "-days", "2", "-subj", f"/CN={folder.name}"),
+            *("-CA", str(self.certificate), "-CAkey", str(self.key), "-keyout", str(key), "-out", str(certificate)),
+        )
+        return type(self)(folder, certificate, key)
+
     def issue(self, name: str, names: str = "IP:127.0.0.1", days: int = 2) -> tuple[Path, Path]:
         """Issue a certificate for some names, and its key; with 0 days it has expired."""
         certificate, key, request = (self.folder / f"{name}.{end}" for end in ("pem", "key", "csr"))

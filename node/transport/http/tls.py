@@ -41,7 +41,9 @@ async def wrap_tls(
 def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLStream[ScheduledStream]:
     """Wrap a stream without starting the handshake. Raises OSError if the server name is invalid."""
     encoded = encode_host(name)  # ssl would encode a name of any length, in quadratic time
-    if encoded.isascii() and len(encoded.removesuffix(".")) <= NAME_LENGTH_MAX:
+    # A trailing dot matters only to the resolver. Neither certificates nor SNI have one (RFC 6066, section 3).
+    encoded = encoded.removesuffix(".")
+    if encoded.isascii() and len(encoded) <= NAME_LENGTH_MAX:
         with suppress(ValueError, TypeError):  # an empty or a long label; a NUL
             return trio.SSLStream(ScheduledStream(tcp), context, server_hostname=encoded, https_compatible=True)
     raise OSError(f"tls: invalid server name {name[:NAME_LENGTH_MAX]!a}")
@@ -49,6 +51,8 @@ def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLS
 
 def _make_context(verify: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:
     context = tls_context()
+    # As in Go, a chain may end at any trusted certificate. By default, OpenSSL requires a self-signed root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if protocols:
         context.set_alpn_protocols(protocols)
     if not verify:
