@@ -17,6 +17,8 @@ def warn_about_exposed_files(config: Config) -> None:
     stored = config.data_dir / DATABASE_NAME, config.data_dir / KEY_FILE_NAME
     secret = *stored, config.join_token_file, config.rpc_auth_file
     unit = [Path(one, "environment") for one in os.environ.get("CONFIGURATION_DIRECTORY", "").split(":") if one]
-    for file in filter(None, (*secret, config.http_tls_ca, config.http_tls_cert, config.http_tls_client_ca, *unit)):
+    of_listeners = config.http_tls_ca, config.http_tls_cert, config.http_tls_client_ca
+    of_checks = config.check_tls_ca, config.check_tls_cert
+    for file in filter(None, (*secret, *of_listeners, *of_checks, *unit)):
         for warning in exposure_warnings(file, holds_secret=file in secret):
             _log.warning("%s", warning)

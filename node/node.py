@@ -42,6 +42,7 @@ from shoal.node.storage.state import State
 from shoal.node.storage.tokens import TokenStore
 from shoal.node.tls.authority import Authority
 from shoal.node.transport.driver import Driver
+from shoal.node.transport.http.tls import ClientTls
 from shoal.node.view.completeness import Completeness
 from shoal.protocol.address import Address
 from shoal.protocol.swim.engine import Engine
@@ -140,6 +141,10 @@ class Node:
     @authority.setter
     def authority(self, authority: Authority) -> None:
         self._components.replace_authority(authority)
+
+    def use_check_tls(self, tls: ClientTls) -> None:
+        """Set the CAs and the client certificate for later runs of checks. `open_node` and a reload call this."""
+        self._components.check_tls = tls
 
     def inherit(self, config: Config) -> Config:
         """Return a configuration with the settings added that this node received for its join token."""

@@ -28,12 +28,14 @@ from shoal.node.process.lifetime import Lifetime
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.process.service_nursery import open_service_nursery
 from shoal.node.runtime.host import current_host, new_rng, random_bytes, run_in_thread, wall_time
+from shoal.node.services.checks.certificates import has_check_tls, load_check_tls
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.secret_file import is_placeholder
 from shoal.node.storage.state import Enrollment, State, open_state
 from shoal.node.storage.store import Store
 from shoal.node.tls.authority import load_authority
 from shoal.node.transport.driver import CipherLink, Driver
+from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls
 from shoal.node.transport.nonce_bytes import draw_nonce_bytes
 from shoal.node.transport.resolver import advertise_address, default_bind_host
 from shoal.node.transport.udp import DatagramSocket, bind_pair
@@ -159,6 +161,7 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
         await run_in_thread(require_mdns)  # other nodes may share this event loop
     if config.license is not None:
         read_license_file(config.license, trusted_issuers(config))  # refused before anything is created
+    check_tls = await run_in_thread(load_check_tls, config) if has_check_tls(config) else SYSTEM_TLS
     key_file = None if config.key_file is None or is_placeholder(config.key_file) else config.key_file
     has_redeemed_token = False
 
@@ -178,7 +181,9 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
         datagrams, listener = bind_pair(_choose_bind(config, state))
         with listener, closing(datagrams):
             advertised = advertise_address(datagrams.address, config.advertise)
-            node = await _make_node(config, state, datagrams, advertised, node_type, has_redeemed_token, serves_http)
+            node = await _make_node(
+                config, state, datagrams, advertised, node_type, has_redeemed_token, serves_http, check_tls
+            )
             stream_listener = trio.SocketListener(current_host().to_trio_socket(listener))
             lifetime = node._lifetime
             async with (
@@ -241,6 +246,7 @@ async def _make_node(
     node_type: type[Node] = Node,
     has_redeemed_token: bool = False,
     serves_http: bool = True,
+    check_tls: ClientTls = SYSTEM_TLS,
 ) -> Node:
     """Create the components, and start the engine once its incarnation is reserved on disk."""
 
@@ -279,6 +285,7 @@ async def _make_node(
     if licensing.current is not None:
         change_terms(licensing.current)
     node = node_type(config, state, Driver(engine, cipher, verifier, keyring, datagrams), licensing, authority)
+    node.use_check_tls(check_tls)
     node.follow_log_level()
     await node.start_engine(incarnation, has_redeemed_token=has_redeemed_token)
     return node

@@ -355,7 +355,8 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "Client certificate chain (PEM) that health checks present to a service that asks for one.",
         is_reloaded=True)] = None
     check_tls_key: Annotated[Path | None, Setting(Kind.PATH,
-        "Private key (PEM) for --check-tls-cert.", is_reloaded=True)] = None
+        "Private key (PEM) for --check-tls-cert. Under systemd, a new key that only root can read needs a restart.",
+        is_reloaded=True)] = None
     event_handlers: Annotated[tuple[str, ...], Setting(Kind.HANDLERS,
         "Shell command or URL that the agent runs for events, as [FILTER=]SCRIPT, for example "
         "user:deploy=./deploy.sh. Repeatable; in the variable, write one per line. See `shoal handlers`.",

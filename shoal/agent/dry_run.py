@@ -18,6 +18,7 @@ from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.config.config import Config
 from shoal.node.runtime.sockets import is_dual_stack
+from shoal.node.services.checks.certificates import load_check_tls
 from shoal.node.services.inventory import Inventory
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import restore_services
@@ -45,6 +46,7 @@ def check_start(config: Config) -> None:
     """
     if config.serves_http:
         open_tls(config)
+    load_check_tls(config)
     check_handlers(config)
     if config.discover is not None:
         require_mdns()

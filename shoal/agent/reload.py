@@ -13,8 +13,10 @@ from shoal.node.config.schema import Kind, Setting, show_value
 from shoal.node.node import Node
 from shoal.node.process import log
 from shoal.node.process.systemd import Notifier
+from shoal.node.services.checks.certificates import load_check_tls
 from shoal.node.storage.error import StoreError
 from shoal.node.tls.authority import read_ca_certificate
+from shoal.node.transport.http.tls import ClientTls
 from shoal.protocol.error import InvalidRequest
 
 _log = logging.getLogger("shoal.agent")
@@ -51,8 +53,9 @@ class Reloader:
                 has_new_ca = await trio.to_thread.run_sync(self._has_new_ca, fresh)
                 authority = None if has_new_ca else self._node.authority  # a new CA's key waits for the restart too
                 key = await trio.to_thread.run_sync(find_key_change, authority, fresh)
+                check_tls = await trio.to_thread.run_sync(load_check_tls, fresh)
                 with trio.CancelScope(shield=True):
-                    changes = await self._apply(fresh, key)
+                    changes = await self._apply(fresh, key, check_tls)
             except (InvalidRequest, StoreError) as error:
                 self._node.is_reloaded = False
                 self._record("reload-failed", "rejected a new configuration: its log has the reason")
@@ -87,7 +90,7 @@ class Reloader:
         """Record a reload in the journal, without its changes or its error, which may quote a secret."""
         self._node.history.record_action(event, self._node.config.name, text)
 
-    async def _apply(self, fresh: Config, key: KeyChange) -> tuple[str, ...]:
+    async def _apply(self, fresh: Config, key: KeyChange, check_tls: ClientTls) -> tuple[str, ...]:
         """Check everything, store the services, and then apply what cannot fail; return a line for each change."""
         node = self._node
         fresh.definitions.check_replaces(self._applied.definitions)
@@ -101,6 +104,7 @@ class Reloader:
             services = await node.services.configure(fresh.definitions)  # the last step that can fail
             for apply in prepared:
                 apply()
+            node.use_check_tls(check_tls)
             applied = {setting.key: getattr(fresh, setting.key) for setting in self._settings_applied(fresh)}
             node.config = replace(node.config, files=fresh.files, handlers=fresh.handlers, **applied)
             handlers = switch_handlers()

@@ -23,7 +23,7 @@ from shoal.node.services.checks.result import CheckResult, critical, timeout_of
 from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
 from shoal.node.transport.http.proxy import find_proxy
 from shoal.node.transport.http.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
-from shoal.node.transport.http.tls import wrap_tls
+from shoal.node.transport.http.tls import HTTP2, SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
@@ -69,16 +69,16 @@ class _Unprocessed(CallFailed):
     """The server turned the call away before processing it, so it is safe to retry."""
 
 
-async def check_grpc(definition: CheckDefinition) -> CheckResult:
+async def check_grpc(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -> CheckResult:
     """Check the health of a server, or of the service named after a slash."""
     target = definition.grpc
     address, _, service = target.partition("/")
     try:
         with trio.fail_after(timeout_of(definition)):
             try:
-                status = await _call(definition, address, service)
+                status = await _call(definition, address, service, tls)
             except _Unprocessed:  # gRPC clients retry this once, on a new connection
-                status = await _call(definition, address, service)
+                status = await _call(definition, address, service, tls)
     except trio.TooSlowError:
         return critical(str(CallFailed("DeadlineExceeded", "context deadline exceeded")))
     except CallFailed as error:
@@ -88,18 +88,18 @@ async def check_grpc(definition: CheckDefinition) -> CheckResult:
     return CheckResult(CheckStatus.PASSING, f"gRPC check {target}: success")
 
 
-async def _call(definition: CheckDefinition, address: str, service: str) -> int:
+async def _call(definition: CheckDefinition, address: str, service: str, tls: ClientTls) -> int:
     scheme, authority = "http", address
     if definition.grpc_use_tls:
         scheme, authority = "https", definition.tls_server_name or address
-    stream = await _connect(definition, address)
+    stream = await _connect(definition, address, tls)
     try:
         return await _Call(scheme, authority, service).run(stream)
     finally:
         await trio.aclose_forcefully(stream)
 
 
-async def _connect(definition: CheckDefinition, address: str) -> trio.abc.Stream:
+async def _connect(definition: CheckDefinition, address: str, tls: ClientTls) -> trio.abc.Stream:
     """Open a connection.
 
     Raises:
@@ -107,13 +107,13 @@ async def _connect(definition: CheckDefinition, address: str) -> trio.abc.Stream
     """
     reason = "Error while dialing"
     try:
-        proxy = find_proxy("https", address, skip_verify=definition.tls_skip_verify)
+        proxy = find_proxy("https", address, skip_verify=definition.tls_skip_verify, tls=tls)
         tcp = await (dial(address) if proxy is None else proxy.open_tunnel(address))
         if not definition.grpc_use_tls:
             return tcp
         reason = "authentication handshake failed:"
         name = definition.tls_server_name or split_address(address)[0]
-        return await wrap_tls(tcp, name, ("h2",), skip_verify=definition.tls_skip_verify)
+        return await wrap_tls(tcp, name, HTTP2, skip_verify=definition.tls_skip_verify, tls=tls)
     except (DialError, OSError, trio.BrokenResourceError) as error:
         why = f'connection error: desc = "transport: {reason} {reason_of(error)}"'
         raise CallFailed("Unavailable", why) from None

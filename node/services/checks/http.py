@@ -7,6 +7,7 @@ from shoal.node.services.checks.result import CheckResult, Tail, critical, timeo
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.fetch import Fetch
 from shoal.node.transport.http.response_head import HttpError
+from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls
 from shoal.node.transport.http.url import BadUrl, Url, hide_password
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -17,7 +18,7 @@ USER_AGENT = "Consul Health Check"
 TIMED_OUT = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
 
 
-async def check_http(definition: CheckDefinition) -> CheckResult:
+async def check_http(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -> CheckResult:
     """Run an HTTP check once. The output starts with the method and the URL, with any password masked."""
     method = definition.method or "GET"
     shown = hide_password(definition.http)
@@ -34,6 +35,7 @@ async def check_http(definition: CheckDefinition) -> CheckResult:
         follows_redirects=not definition.disable_redirects,
         tls_server_name=definition.tls_server_name,
         tls_skip_verify=definition.tls_skip_verify,
+        tls=tls,
     )
     body = Tail(definition.output_size)
     try:

@@ -24,6 +24,7 @@ from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult, critical
 from shoal.node.services.timers import Timers
+from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls
 from shoal.protocol.catalog.check import CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
@@ -41,10 +42,11 @@ INTERNAL_ERROR = critical("the check could not be run because of an internal err
 _log = logging.getLogger("shoal.check")
 
 
-async def perform(definition: CheckDefinition) -> CheckResult:
+async def perform(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -> CheckResult:
     """Run a check once, taking at most its timeout plus 5 s. Any failure is a critical result.
 
     A check of kind K is run by `check_K` in the module K. That is imported on first use: h11 alone takes 1 MiB.
+    A network check also receives `tls`.
     """
     host = current_host()
     if host.is_simulated:
@@ -52,8 +54,8 @@ async def perform(definition: CheckDefinition) -> CheckResult:
             return critical("failed by the simulation")
         return CheckResult(CheckStatus.PASSING, "not run, because this machine is simulated")
     kind = definition.kind.value
-    check: Perform = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
-    return await check(definition)
+    check: Callable[..., Awaitable[CheckResult]] = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
+    return await (check(definition) if definition.runs_programs else check(definition, tls))
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,12 +4,12 @@ import trio
 
 from shoal.node.services.checks.result import CheckResult, critical, timeout_of
 from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
-from shoal.node.transport.http.tls import wrap_tls
+from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 
 
-async def check_tcp(definition: CheckDefinition) -> CheckResult:
+async def check_tcp(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -> CheckResult:
     """Connect, and close the connection."""
     text = definition.tcp
     stream: trio.abc.Stream
@@ -18,7 +18,7 @@ async def check_tcp(definition: CheckDefinition) -> CheckResult:
             stream = await dial(text)
             if definition.tcp_use_tls:
                 name = definition.tls_server_name or split_address(text)[0]
-                stream = await wrap_tls(stream, name, skip_verify=definition.tls_skip_verify)
+                stream = await wrap_tls(stream, name, skip_verify=definition.tls_skip_verify, tls=tls)
     except trio.TooSlowError:
         return critical(f"dial tcp {text}: i/o timeout")
     except (DialError, OSError, trio.BrokenResourceError) as error:

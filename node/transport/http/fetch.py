@@ -16,7 +16,7 @@ from shoal.node.transport.http.client import HttpClient, encode_request
 from shoal.node.transport.http.dial import DialError, dial, encode_host, join_address, reason_of, split_address
 from shoal.node.transport.http.proxy import find_proxy
 from shoal.node.transport.http.response_head import HttpError, ResponseHead
-from shoal.node.transport.http.tls import wrap_tls
+from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.text import quote
 
@@ -42,6 +42,7 @@ class Fetch:
     follows_redirects: bool = False
     tls_server_name: str = ""
     tls_skip_verify: bool = False
+    tls: ClientTls = SYSTEM_TLS
 
     def __post_init__(self) -> None:
         self._first_url = self.url
@@ -85,7 +86,7 @@ class Fetch:
         skip_verify = self.tls_skip_verify
         if url.scheme not in ("http", "https"):
             raise HttpError(f"unsupported protocol scheme {quote(url.scheme)}")
-        proxy = find_proxy(url.scheme, url.address, skip_verify=skip_verify)
+        proxy = find_proxy(url.scheme, url.address, skip_verify=skip_verify, tls=self.tls)
         headers = self._headers()
         if proxy is not None and proxy.speaks_http and url.scheme == "http":  # forwarded without a tunnel
             target = f"http://{dict(headers)['Host']}{url.target}"
@@ -94,7 +95,8 @@ class Fetch:
         request = encode_request(self.method, url.target, headers, self.body)
         stream = await (dial(url.address) if proxy is None else proxy.open_tunnel(url.address))
         if url.scheme == "https":
-            return await wrap_tls(stream, self.tls_server_name or url.hostname, skip_verify=skip_verify), request
+            name = self.tls_server_name or url.hostname
+            return await wrap_tls(stream, name, skip_verify=skip_verify, tls=self.tls), request
         return stream, request
 
     def _follow(self, head: ResponseHead) -> None:

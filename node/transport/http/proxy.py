@@ -18,7 +18,7 @@ import trio
 from shoal.node.transport.http.client import encode_request
 from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
 from shoal.node.transport.http.response_head import HttpError, ResponseHead
-from shoal.node.transport.http.tls import wrap_tls
+from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.node.transport.http.url import DEFAULT_PORTS, BadUrl, Url
 from shoal.protocol.address import PORT_MAX, canonical_host, is_loopback
 
@@ -43,6 +43,8 @@ class Proxy:
 
     url: Url
     skip_verify: bool
+    tls: ClientTls = SYSTEM_TLS
+    """As in Go, the TLS settings of a request also apply to an HTTPS proxy."""
 
     @property
     def speaks_http(self) -> bool:
@@ -64,7 +66,7 @@ class Proxy:
             tcp = await dial(self.url.address)
             if self.url.scheme != "https":
                 return tcp
-            return await wrap_tls(tcp, self.url.hostname, skip_verify=self.skip_verify)
+            return await wrap_tls(tcp, self.url.hostname, skip_verify=self.skip_verify, tls=self.tls)
         except (DialError, OSError, trio.BrokenResourceError) as error:
             raise DialError(f"proxyconnect tcp: {reason_of(error)}") from None
 
@@ -124,7 +126,7 @@ class Proxy:
             raise DialError(f"socks connect tcp {self.url.host}->{address}: {error}") from None
 
 
-def find_proxy(scheme: str, address: str, *, skip_verify: bool = False) -> Proxy | None:
+def find_proxy(scheme: str, address: str, *, skip_verify: bool = False, tls: ClientTls = SYSTEM_TLS) -> Proxy | None:
     """Return the proxy for a request to `host:port`, or None to connect directly."""
     url = _parse_proxy(_getenv("HTTPS_PROXY")) if scheme == "https" else None
     url = url or _parse_proxy(_getenv("HTTP_PROXY"))
@@ -138,7 +140,7 @@ def find_proxy(scheme: str, address: str, *, skip_verify: bool = False) -> Proxy
         return None
     if any(_matches(entry.strip(), host, port) for entry in _getenv("NO_PROXY").lower().split(",")):
         return None
-    return Proxy(url, skip_verify)
+    return Proxy(url, skip_verify, tls)
 
 
 def _getenv(name: str) -> str:

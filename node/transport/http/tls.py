@@ -2,6 +2,9 @@
 
 import ssl
 from contextlib import suppress
+from itertools import product
+from pathlib import Path
+from typing import Final, Self
 
 import trio
 
@@ -10,12 +13,50 @@ from shoal.node.runtime.scheduler import ScheduledStream, yield_if_busy
 from shoal.node.runtime.sockets import tls_context
 from shoal.node.transport.http.dial import NAME_LENGTH_MAX, encode_host
 
-_contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
-"""Cached by verification mode and ALPN protocols, because loading the system's CAs takes tens of milliseconds."""
+HTTP2: Final = ("h2",)
+"""The ALPN protocols of gRPC. Other connections offer none."""
+
+
+class ClientTls:
+    """The CAs that a client trusts, and the certificate that it presents. By default, the system's CAs and none."""
+
+    def __init__(self) -> None:
+        self._contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
+        """Cached by verification mode and ALPN protocols, because loading the system's CAs takes up to 0.1 s."""
+
+    @classmethod
+    def load(cls, authorities: str, identity: tuple[Path, Path] | None) -> Self:
+        """Trust the PEM text `authorities` in addition to the system's CAs, and present a certificate with its key.
+
+        OpenSSL reads a key only from a file, which may change later, so every context is created now.
+
+        Raises:
+            OSError: a file is unreadable or invalid, or the key does not match the certificate.
+        """
+        loaded = cls()
+        for verify, protocols in product((False, True), ((), HTTP2)):
+            context = _make_context(verify, protocols)
+            if verify and authorities:
+                context.load_verify_locations(cadata=authorities)
+            if identity is not None:
+                context.load_cert_chain(*identity, password="")  # without a password, OpenSSL could prompt for one
+            loaded._contexts[verify, protocols] = context
+        return loaded
+
+    async def context(self, protocols: tuple[str, ...], *, verify: bool) -> ssl.SSLContext:
+        """Return the context that offers `protocols`, which is either empty or `HTTP2`."""
+        key = verify, protocols
+        if key not in self._contexts:
+            self._contexts[key] = await run_in_thread(_make_context, *key)
+        return self._contexts[key]
+
+
+SYSTEM_TLS: Final = ClientTls()
+"""Shared by all nodes in the process."""
 
 
 async def wrap_tls(
-    tcp: trio.abc.Stream, name: str, protocols: tuple[str, ...] = (), *, skip_verify: bool
+    tcp: trio.abc.Stream, name: str, protocols: tuple[str, ...] = (), *, skip_verify: bool, tls: ClientTls = SYSTEM_TLS
 ) -> trio.SSLStream[ScheduledStream]:
     """Perform a TLS handshake that offers `protocols` through ALPN. The connection is closed if it fails.
 
@@ -26,16 +67,14 @@ async def wrap_tls(
         OSError, trio.BrokenResourceError: the handshake failed, or the server name is invalid.
     """
     try:
-        key = not skip_verify, protocols
-        if key not in _contexts:
-            _contexts[key] = await run_in_thread(_make_context, *key)
+        context = await tls.context(protocols, verify=not skip_verify)
         await yield_if_busy()
-        tls = _open(tcp, _contexts[key], name.partition("%")[0] or "localhost")
-        await tls.do_handshake()
+        stream = _open(tcp, context, name.partition("%")[0] or "localhost")
+        await stream.do_handshake()
     except BaseException:
         await trio.aclose_forcefully(tcp)
         raise
-    return tls
+    return stream
 
 
 def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLStream[ScheduledStream]:
@@ -50,12 +89,14 @@ def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLS
 
 
 def _make_context(verify: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:
-    context = tls_context()
-    # As in Go, a chain may end at any trusted certificate. By default, OpenSSL requires a self-signed root.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    if protocols:
-        context.set_alpn_protocols(protocols)
-    if not verify:
+    if verify:
+        context = tls_context()
+        # As in Go, a chain may end at any trusted certificate. By default, OpenSSL requires a self-signed root.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    else:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
+    if protocols:
+        context.set_alpn_protocols(protocols)
     return context

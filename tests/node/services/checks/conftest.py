@@ -34,6 +34,6 @@ def certificate(tmp_path: Path) -> Iterator[tuple[Path, Path]]:
     subject = ("-subj", "/CN=check", "-addext", "subjectAltName=IP:127.0.0.1,DNS:check.internal")
     files = ("-keyout", str(key), "-out", str(cert))
     run("openssl", "req", "-x509", *NEW_KEY, "-days", "2", *subject, *files, check=True)
-    tls._contexts.clear()
+    tls.SYSTEM_TLS._contexts.clear()
     yield cert, key
-    tls._contexts.clear()
+    tls.SYSTEM_TLS._contexts.clear()

@@ -151,7 +151,7 @@ async def test_grpc_over_tls(certificate: tuple[Path, Path], monkeypatch: pytest
         assert "certificate verify failed" in (await check_grpc(check)).output
         assert (await check_grpc(replace(check, tls_skip_verify=True))).status is CheckStatus.PASSING
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate[0]))
-        tls._contexts.clear()
+        tls.SYSTEM_TLS._contexts.clear()
         named = replace(check, tls_server_name="check.internal")
         assert (await check_grpc(named)).status is CheckStatus.PASSING
     assert (spoken, server.asked[":scheme"]) == (["h2", "h2"], "https")

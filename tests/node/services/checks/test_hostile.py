@@ -72,7 +72,7 @@ async def test_tls_handshakes_are_throttled(
     """A service can respond to 128 checks at the same moment, and can choose expensive keys."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(*certificate)
-    monkeypatch.setattr(tls, "_contexts", {})
+    monkeypatch.setattr(tls.SYSTEM_TLS, "_contexts", {})
     async with serving(answer_with(b""), lambda tcp: trio.SSLStream(tcp, context, server_side=True)) as server:
         address = f"127.0.0.1:{server.port}"
         fields = {"http": f"https://{address}"} if kind == "http" else {kind: address, f"{kind}_use_tls": True}
@@ -84,7 +84,7 @@ async def test_tls_handshakes_are_throttled(
                 if (content, message) in HELLOS:
                     rounds.note()
 
-            (own,) = tls._contexts.values()
+            (own,) = tls.SYSTEM_TLS._contexts.values()
             own._msg_callback = count  # type: ignore[attr-defined]
             async with trio.open_nursery() as nursery:
                 for _ in range(CHECKS):

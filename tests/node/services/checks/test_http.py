@@ -360,7 +360,7 @@ async def test_https_is_verified_by_default(certificate: tuple[Path, Path], monk
         assert "certificate verify failed" in stranger.output
         careless = await check_http(definition(http=url, tls_skip_verify=True))
         assert careless == CheckResult(CheckStatus.PASSING, f"HTTP GET {url}: 200 OK Output: up")
-        tls._contexts.clear()
+        tls.SYSTEM_TLS._contexts.clear()
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate[0]))
         assert (await check_http(definition(http=url))).status is CheckStatus.PASSING
         by_name = f"https://localhost:{server.port}/"

@@ -44,7 +44,7 @@ async def test_tcp_use_tls_needs_a_handshake_and_a_matching_certificate(
         text = f"127.0.0.1:{server.port}"
         assert "certificate verify failed" in (await check_tcp(definition(tcp=text, tcp_use_tls=True))).output
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate[0]))
-        tls._contexts.clear()
+        tls.SYSTEM_TLS._contexts.clear()
         for name, status in (("", CheckStatus.PASSING), ("check.internal", CheckStatus.PASSING),
                              ("other.internal", CheckStatus.CRITICAL)):  # fmt: skip
             result = await check_tcp(definition(tcp=text, tcp_use_tls=True, tls_server_name=name))

@@ -18,7 +18,7 @@ def root(tmp_path, monkeypatch):
     """Return a CA that the system trusts."""
     authority = Authority.make(tmp_path / "root")
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.certificate))
-    monkeypatch.setattr(tls, "_contexts", {})
+    monkeypatch.setattr(tls.SYSTEM_TLS, "_contexts", {})
     return authority
 
 
