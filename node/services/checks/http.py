@@ -1,6 +1,6 @@
 """HTTP checks: a 2xx response is passing, 429 is a warning, and anything else is critical.
 
-The output ends with the last 4,096 bytes of the body.
+The body is read until it ends or the check times out, and the output ends with its last 4,096 bytes.
 """
 
 from shoal.node.services.checks.result import CheckResult, Tail, critical, timeout_of
@@ -36,6 +36,7 @@ async def check_http(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -
         tls_server_name=definition.tls_server_name,
         tls_skip_verify=definition.tls_skip_verify,
         tls=tls,
+        reads_whole_body=True,
     )
     body = Tail(definition.output_size)
     try:

@@ -4,7 +4,7 @@
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 import trio
@@ -12,7 +12,14 @@ import trio
 from shoal.node.runtime.http_parser import h11
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.transport.http.response_head import HEAD_SIZE_MAX, HttpError, ResponseHead
-from shoal.node.transport.http.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
+from shoal.node.transport.http.throttle import (
+    PAGE_READ_SIZE,
+    READ_COST,
+    READ_SIZE,
+    RECEIVED_MAX,
+    PageThrottle,
+    ReadThrottle,
+)
 from shoal.protocol.catalog.text import quote
 
 HEAD_READ_SIZE = 64 << 10
@@ -42,6 +49,10 @@ def encode_request(method: str, target: str, headers: Sequence[tuple[str, str]],
     if body or method in ("POST", "PUT"):  # servers expect a length with these methods
         lines.append(f"Content-Length: {len(body)}")
     return "\r\n".join((*lines, "", "")).encode() + body
+
+
+class _TooLarge(Exception):
+    """A body exceeds the caller's limit."""
 
 
 class HttpClient:
@@ -76,22 +87,54 @@ class HttpClient:
 
     async def read_body(self, on_data: Callable[[bytes], None], size_max: float = RECEIVED_MAX) -> bool:
         """Pass the body to `on_data` until it ends, breaks off or exceeds `size_max` bytes. Return whether it ended."""
+        size = len(self._buffer)
+
+        async def receive() -> bytes:
+            nonlocal size
+            data = await self._receive(READ_SIZE)
+            size += len(data)
+            if size > size_max:
+                raise _TooLarge
+            return data
+
+        return await self._decode_body(on_data, receive, yield_if_busy)
+
+    async def read_page(self, on_data: Callable[[bytes], None]) -> None:
+        """Pass a body of any size to `on_data` until it ends or breaks off. The caller must set a timeout.
+
+        If a connection is closed with unread data, the server sees a reset, and many servers log that as an error.
+        """
+        throttle = PageThrottle()
+
+        async def receive() -> bytes:
+            data = await self._stream.receive_some(PAGE_READ_SIZE)
+            await throttle.charge(READ_COST)
+            return bytes(data)
+
+        async def pace() -> None:
+            await throttle.charge(1)
+            await yield_if_busy()
+
+        await self._decode_body(on_data, receive, pace)
+
+    async def _decode_body(
+        self,
+        on_data: Callable[[bytes], None],
+        receive: Callable[[], Awaitable[bytes]],
+        pace: Callable[[], Awaitable[None]],
+    ) -> bool:
+        """Decode the bytes that `receive` returns, call `pace` before each step, and return whether the body ended."""
         if self._framing is None:
             return True
         parser = h11.Connection(h11.CLIENT)
-        size = len(self._buffer)
         parser.send(h11.Request(method="GET", target="/", headers=[("Host", "-")]))
         parser.receive_data(b"HTTP/1.1 200 OK\r\n%b\r\n%b" % (self._framing, self._buffer))
-        with suppress(h11.RemoteProtocolError, trio.BrokenResourceError):
+        with suppress(h11.RemoteProtocolError, trio.BrokenResourceError, _TooLarge):
             while True:
-                await yield_if_busy()  # one read may contain thousands of chunks, and 128 checks may read at once
+                await pace()  # one read may contain thousands of chunks, and 128 checks may read at once
                 event = parser.next_event()
                 if event is h11.NEED_DATA:
-                    data = await self._receive(READ_SIZE)
-                    size += len(data)
-                    if size > size_max:
-                        break
-                    parser.receive_data(data)
+                    parser.receive_data(await receive())
                 elif isinstance(event, h11.Data):
                     on_data(bytes(event.data))
                 elif not isinstance(event, h11.Response):

@@ -43,6 +43,8 @@ class Fetch:
     tls_server_name: str = ""
     tls_skip_verify: bool = False
     tls: ClientTls = SYSTEM_TLS
+    reads_whole_body: bool = False
+    """Whether only the timeout limits the final body, instead of `RECEIVED_MAX` as well."""
 
     def __post_init__(self) -> None:
         self._first_url = self.url
@@ -74,7 +76,7 @@ class Fetch:
                 is_redirect = head.status in (301, 302, 303) or (head.status in (307, 308) and head.location)
                 if not is_redirect or not self.follows_redirects:
                     self._response = head
-                    await client.read_body(on_data)
+                    await (client.read_page if self.reads_whole_body else client.read_body)(on_data)
                     return
             await yield_if_busy()
             self._follow(head)
