@@ -1,7 +1,5 @@
 """Translates the TLS files that a Consul agent gives its health checks."""
 
-from typing import Any
-
 from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.translation import Translation
 
@@ -15,10 +13,11 @@ def translate_check_tls(consul: ConsulConfig, result: Translation) -> None:
     if not consul.values.get(_SOURCE):
         return
 
-    def find(name: str) -> Any:
+    def find(name: str) -> str | None:
         """Consul's checks use the files of its internal RPC, and not those of its HTTPS listener."""
         paths = (f"tls.internal_rpc.{name}", f"tls.defaults.{name}", name)
-        return next(filter(None, map(consul.values.get, paths)), None)
+        files = (consul.values.get(path, "") for path in paths)
+        return next((file for file in files if file.strip()), None)
 
     is_from_servers = any(block in consul.others for block in _FROM_SERVERS)
     if ca_file := find("ca_file"):
@@ -43,7 +42,7 @@ def translate_check_tls(consul: ConsulConfig, result: Translation) -> None:
         )
 
     result.notes.append(
-        f"{_SOURCE}: the agent's user must be able to read the `check_tls_*` files. A service's certificate must match "
-        "the host in its check, where older versions of Consul expect `server_name` or the node's name. If it has only "
-        "that name, give the check a `tls_server_name`."
+        f"{_SOURCE}: the agent's user must be able to read the `check_tls_*` files, so under systemd pass the key as a "
+        "credential. A service's certificate must match the host in its check, where older versions of Consul expect "
+        "`server_name` or the node's name. If it has only that name, give the check a `tls_server_name`."
     )

@@ -206,6 +206,7 @@ def test_import_is_valid_and_keeps_the_meaning(run, consul):
         {"ports": {"http": 8600}},
         {"services": [{"name": f"s{number}"} for number in range(2_049)]},
         {"ports": {"https": 8501}, "cert_file": "/absent/a.pem", "key_file": "/absent/a.key"},
+        {"enable_agent_tls_for_checks": True, "ca_file": "/absent/ca.pem"},
     ],
 )
 def test_import_says_why_the_check_would_fail(run, consul):
