@@ -10,9 +10,10 @@ from typing import Any, Final
 
 from shoal.api.facade.log import TEMPLATE
 from shoal.node.config.config import SETTINGS, Config
-from shoal.node.config.display import MASK, value_as_json
+from shoal.node.config.display import value_as_json
 from shoal.node.config.schema import Kind
 from shoal.node.process.log import FIELDS
+from shoal.node.runtime.url_mask import MASK
 
 VERBATIM_LOGGERS: Final = frozenset(
     f"shoal.{name}"

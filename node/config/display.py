@@ -1,18 +1,15 @@
 """Formats settings and definitions for `shoal config show`, with secrets masked."""
 
-import re
 from collections.abc import Callable, Mapping
 from dataclasses import fields
 from typing import Any
 
 from shoal.node.config.schema import MANY, OFF, Kind
 from shoal.node.config.seed_source import mask_seed
+from shoal.node.runtime.url_mask import MASK, mask_url
 from shoal.protocol.address import AddressList, each_address
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
-
-MASK = "***"
-"""Replaces possible secrets: a check's headers, body and arguments, and the credentials and query of its URL."""
 
 
 def value_as_json(kind: Kind, value: object) -> Any:
@@ -53,14 +50,8 @@ def describe_definition(one: Service | CheckDefinition) -> str:
     """Summarize a service or check in a few words."""
     if isinstance(one, Service):
         return f"{one.name}, port {one.port}" if one.port else one.name
-    target = _mask_url(one.http) or one.tcp or one.grpc or one.docker_container or "".join(one.args[:1])
+    target = mask_url(one.http) or one.tcp or one.grpc or one.docker_container or "".join(one.args[:1])
     return " ".join(filter(None, (one.kind.value, target or one.alias_service or one.alias_node)))
-
-
-def _mask_url(url: str) -> str:
-    """Mask the credentials and the query. The URL may be malformed, which `urlsplit` would reject."""
-    url = re.sub(r"\A(\s*+(?:[\w+.-]*+:)?//)?[^/?#]*@", rf"\1{MASK}@", url)
-    return re.sub(r"\?[^#]+", f"?{MASK}", url, count=1)
 
 
 _MASKS: dict[str, Callable[[Any], Any]] = {
@@ -68,6 +59,6 @@ _MASKS: dict[str, Callable[[Any], Any]] = {
     "headers": lambda headers: {name: MASK for name, _ in headers},
     "body": lambda _: MASK,
     "args": lambda args: [args[0], *[MASK] * (len(args) - 1)],
-    "http": _mask_url,
+    "http": mask_url,
 }
 """Converters for the fields that are not shown verbatim."""

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 from shoal.node.config.selector import Selector, parse_item, parse_selector
 from shoal.node.config.text import quote_value
+from shoal.node.runtime.url_mask import mask_url
 
 SCRIPT_TIMEOUT_S = 300.0
 WEBHOOK_TIMEOUT_S = 10.0
@@ -37,9 +38,7 @@ class HandlerSpec:
     @property
     def target(self) -> str:
         """The script, or the URL's scheme and host. The rest of a webhook's URL is often a secret."""
-        parts = urlsplit(self.url)
-        hidden = "/***" if parts.path.strip("/") or parts.query else ""
-        return self.script or f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{hidden}"
+        return self.script or mask_url(self.url, hide_path=True)
 
     @property
     def filter(self) -> str:
@@ -106,7 +105,11 @@ def read_script(text: str) -> str:
 
 def read_url(text: str) -> str:
     """Return a URL, or raise a ValueError that does not quote it."""
-    parts = urlsplit(text)
-    if not _URL.match(text) or not parts.hostname or parts.port == 0 or re.search(r"[\x00-\x20\x7f]", text):
+    try:
+        parts = urlsplit(text)
+        port = parts.port
+    except ValueError:  # its message quotes what it took for the host or the port, which may be a password
+        raise ValueError("the URL's host or port is invalid: percent-encode any symbols in a password") from None
+    if not _URL.match(text) or not parts.hostname or port == 0 or re.search(r"[\x00-\x20\x7f]", text):
         raise ValueError("the URL must start with http:// or https://, name a host, and contain no spaces")
     return text

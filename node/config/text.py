@@ -12,6 +12,7 @@ from datetime import date, time
 from pathlib import Path
 
 from shoal.node.config.secret_text import guard_path, resembles_secret
+from shoal.node.runtime.url_mask import mask_url
 from shoal.protocol.escape import truncate
 
 PATH_LENGTH_MAX = 4096
@@ -29,6 +30,8 @@ _SEVERAL_TAGS = re.compile(r"[\w.-]*+(?:[,; ] ?\w[\w.-]*+=[\w.-]++)++")
 """A value such as `web,zone=a`, which may be meant as the rest of a list of tags."""
 _COMMENT = re.compile(r"\s#\s")
 _CONTROL = re.compile(r"[\x00-\x1f]")
+_QUOTED_URL = re.compile(r"""(?<=:)//(?:[^'"]|['"](?![,:\]})]|$))*""")
+"""A URL in a `repr`, from its slashes to the quote that ends the string."""
 
 
 def quote_value(value: object) -> str:
@@ -41,6 +44,7 @@ def quote_value(value: object) -> str:
         return "a huge number"
     if resembles_secret(shown.lstrip("[b'\"")):
         return "a value that looks like a secret"
+    shown = _QUOTED_URL.sub(lambda url: mask_url(url[0], hide_path=True), shown)
     return truncate(shown, FOUND_LENGTH_MAX)
 
 

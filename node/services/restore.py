@@ -17,6 +17,7 @@ from shoal.node.config.config import Config, Definitions
 from shoal.node.config.load import log_warnings
 from shoal.node.process.log import log_event
 from shoal.node.runtime.host import wall_time
+from shoal.node.runtime.url_mask import UrlSecrets
 from shoal.node.services.checks.states import HEARTBEAT_EVERY_S
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.storage.services import CONFIGURED, NODE, TEMPORARY, Edit, StoredServices, StoredState
@@ -167,7 +168,9 @@ def _restore_check(
     if state is None:
         check = replace(definition.initial_check(), status=status)
     else:
-        check = replace(definition.initial_check(), status=state.status, output=state.output)
+        # Releases up to 0.8.0 stored outputs with the secrets of the URL.
+        output = UrlSecrets(definition.http).mask(state.output) if definition.http else state.output
+        check = replace(definition.initial_check(), status=state.status, output=output)
     registry.add_check(check, definition, check.output)
 
 

@@ -3,12 +3,13 @@
 The body is read until it ends or the check times out, and the output ends with its last 4,096 bytes.
 """
 
+from shoal.node.runtime.url_mask import UrlSecrets, mask_url
 from shoal.node.services.checks.result import CheckResult, Tail, critical, timeout_of
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.fetch import Fetch
 from shoal.node.transport.http.response_head import HttpError
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls
-from shoal.node.transport.http.url import BadUrl, Url, hide_password
+from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.text import quote
@@ -19,9 +20,9 @@ TIMED_OUT = "context deadline exceeded (Client.Timeout exceeded while awaiting h
 
 
 async def check_http(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -> CheckResult:
-    """Run an HTTP check once. The output starts with the method and the URL, with any password masked."""
+    """Run an HTTP check once. The output starts with the method and the URL, with its secrets masked."""
     method = definition.method or "GET"
-    shown = hide_password(definition.http)
+    shown = mask_url(definition.http)
     try:
         url = Url.parse(definition.http)
     except BadUrl as error:
@@ -38,13 +39,17 @@ async def check_http(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -
         tls=tls,
         reads_whole_body=True,
     )
-    body = Tail(definition.output_size)
+    secrets = UrlSecrets(definition.http)
+    body = Tail(definition.output_size + secrets.size_max)  # a secret may straddle the start of the part that is shown
     try:
         if (head := await fetch.run(timeout_of(definition), body.add)) is None:
             raise HttpError(TIMED_OUT)
     except HttpError as error:
-        return critical(f'{method.capitalize()} "{fetch.url}": {reason_of(error)}')
-    output = f"HTTP {method} {shown}: {head.status_text} Output: {body.last()}"
+        return critical(secrets.mask(f'{method.capitalize()} "{mask_url(str(fetch.url))}": {reason_of(error)}'))
+    if fetch.url != url:
+        secrets = UrlSecrets(definition.http, fetch.url.unmasked)
+    page = secrets.mask_end(body.raw(), definition.output_size)
+    output = f"HTTP {method} {shown}: {secrets.mask(head.status_text)} Output: {page}"
     if 200 <= head.status < 300:
         return CheckResult(CheckStatus.PASSING, output)
     return CheckResult(CheckStatus.WARNING if head.status == 429 else CheckStatus.CRITICAL, output)

@@ -11,6 +11,7 @@ import trio
 
 from shoal.node.runtime.http_parser import h11
 from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.runtime.url_mask import mask_url
 from shoal.node.transport.http.response_head import HEAD_SIZE_MAX, HttpError, ResponseHead
 from shoal.node.transport.http.throttle import (
     PAGE_READ_SIZE,
@@ -40,7 +41,7 @@ def encode_request(method: str, target: str, headers: Sequence[tuple[str, str]],
         HttpError: the method, the target or a header is invalid.
     """
     if not _TOKEN.fullmatch(method) or _CONTROL.search(target):
-        raise HttpError(f"invalid request line {quote(f'{method} {target}')}")
+        raise HttpError(f"invalid request line {quote(f'{method} {mask_url(target)}')}")
     lines = [f"{method} {target} HTTP/1.1"]
     for name, value in headers:
         if not _TOKEN.fullmatch(name) or _CONTROL.search(value):

@@ -7,11 +7,12 @@ another host.
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.runtime.url_mask import mask_url
 from shoal.node.transport.http.client import HttpClient, encode_request
 from shoal.node.transport.http.dial import DialError, dial, encode_host, join_address, reason_of, split_address
 from shoal.node.transport.http.proxy import find_proxy
@@ -107,12 +108,14 @@ class Fetch:
         try:
             url = Url.parse(head.location, self.url)
         except BadUrl as error:
-            raise HttpError(f"invalid Location header {quote(head.location)}: {error}") from None
+            raise HttpError(f"invalid Location header {quote(mask_url(head.location))}: {error}") from None
         if len(url.target) > TARGET_SIZE_MAX:
             raise HttpError(f"redirected to a path and query of over {TARGET_SIZE_MAX} bytes")
         if head.location.lower().startswith(f"{url.scheme}:"):  # the caller's Host header follows only relative ones
             self._host = ""
-        self._referer = "" if (self.url.scheme, url.scheme) == ("https", "http") else str(self.url)
+        # Go sends the query to any host, although it may hold a token.
+        referer = self.url if url.host == self.url.host else replace(self.url, query="")
+        self._referer = "" if (self.url.scheme, url.scheme) == ("https", "http") else str(referer)
         self.url = url
         if head.status not in (307, 308):
             self.method, self.body = "HEAD" if self.method == "HEAD" else "GET", b""

@@ -9,6 +9,7 @@ parser works line by line and keeps only the headers that checks and webhooks ne
 import re
 from typing import Final
 
+from shoal.node.runtime.url_mask import mask_url
 from shoal.protocol.catalog.text import quote
 
 HEAD_SIZE_MAX: Final = 10 << 20
@@ -16,6 +17,8 @@ LINE_SIZE_MAX: Final = 64 << 10
 """Bytes kept of one line; the rest of it is skipped."""
 VALUES_MAX: Final = 16
 """Values kept of a repeated header."""
+QUOTED_SIZE_MAX: Final = 1_024
+"""Bytes of a malformed line that are examined for its error message, which shows far fewer."""
 
 _KEPT: Final = (b"location", b"content-length", b"transfer-encoding", b"retry-after", b"date")
 _BLANKS: Final = b" \t"
@@ -128,4 +131,6 @@ class ResponseHead:
 
 
 def _quote(text: bytes) -> str:
-    return quote(text.decode(errors="replace"))
+    """Quote the start of a line. It may echo the request, and a secret cannot be recognized once it is cut short."""
+    words = text[:QUOTED_SIZE_MAX].decode(errors="replace").split(" ")
+    return quote(" ".join(map(mask_url, words)))

@@ -93,22 +93,15 @@ class Url:
         is_escaped = _ESCAPED_PATH.fullmatch(self.path)
         return ((self.path or "/") if is_escaped else quote(unquote_to_bytes(self.path), "$&+,/:;=@")) + self.query
 
+    @property
+    def unmasked(self) -> str:
+        """The URL with its credentials."""
+        userinfo = "" if self.userinfo is None else f"{self.userinfo}@"
+        return f"{self.scheme}://{userinfo}{self.host}{self.target}"
+
     def __str__(self) -> str:
-        """Return the URL without its credentials."""
+        """Return the URL without its credentials. The query may still be secret, so show it with `mask_url`."""
         return f"{self.scheme}://{self.host}{self.target}"
-
-
-def hide_password(text: str) -> str:
-    """Mask the password in a URL, even an invalid one: check output is published to all members."""
-    scheme, mark, rest = text.partition("://")
-    try:
-        Url.parse(text)
-        end = len(re.split("[/?#]", rest, maxsplit=1)[0])
-    except BadUrl:
-        end = len(rest)
-    userinfo, at, host = rest[:end].rpartition("@")
-    user, _, password = userinfo.partition(":")
-    return f"{scheme}://{user}:***@{host}{rest[end:]}" if mark and at and password else text
 
 
 def _parse_host(text: str) -> str:

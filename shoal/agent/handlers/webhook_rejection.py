@@ -4,8 +4,8 @@ import re
 import time
 from datetime import UTC
 from email.utils import parsedate_to_datetime
-from urllib.parse import unquote
 
+from shoal.node.runtime.url_mask import UrlSecrets
 from shoal.node.transport.http.response_head import ResponseHead
 from shoal.node.transport.http.url import Url
 from shoal.protocol.escape import truncate
@@ -20,8 +20,6 @@ SLACK_FINAL_STATUSES = (*FINAL_STATUSES, 400, 403, 404)
 BODY_SIZE_MAX = 16_384
 """Bytes examined of a response. It is far more than is shown, so that secrets are masked before the text is cut."""
 TEXT_LENGTH_MAX = 200
-TOKEN_LENGTH_MIN = 12
-"""Shorter parts of a URL are taken for ordinary words, and are masked only as part of the whole path or query."""
 
 
 def is_final(status: int, format: str) -> bool:
@@ -55,19 +53,7 @@ def describe(status: int, raw: bytearray, url: Url) -> str:
 
     Error pages often quote the request, so the secret parts of the URL are masked.
     """
-    body = raw[:BODY_SIZE_MAX].decode(errors="replace")
-    for secret in sorted(_secrets(url), key=len, reverse=True):
-        body = body.replace(secret, "***")
+    body = UrlSecrets(url.unmasked, hide_path=True).mask(raw[:BODY_SIZE_MAX].decode(errors="replace"))
     text = " ".join("".join(char if char.isprintable() else " " for char in body).split())
     text = truncate(text, TEXT_LENGTH_MAX)
     return f"HTTP {status}: {text}" if text else f"HTTP {status}"
-
-
-def _secrets(url: Url) -> set[str]:
-    path, _, query = url.target.partition("?")
-    parts = {part for part in re.split("[/?&=]", url.target) if len(part) >= TOKEN_LENGTH_MIN}
-    parts |= {path, query, url.authorization.removeprefix("Basic ")}
-    if url.credentials is not None:
-        user, password = url.credentials
-        parts.add((password or user).decode(errors="replace"))
-    return (parts | set(map(unquote, parts))) - {"", "/"}

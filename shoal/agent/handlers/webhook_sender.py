@@ -16,6 +16,7 @@ import trio
 from shoal.agent.handlers.webhook_rejection import describe, is_final, retry_after_s
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.config.parse import ConfigError, reported_at
+from shoal.node.runtime.url_mask import UrlSecrets
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.file import decode_token
 from shoal.node.storage.secret_file import parse_secret
@@ -89,8 +90,10 @@ async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
         if not reading.cancelled_caught:
             fetch = Fetch("POST", url, _headers(secrets, id, body), body, f"Shoal/{VERSION}")
             head = await fetch.run(max(0, reading.deadline - trio.current_time()), response.extend)
-    except (ConfigError, HttpError) as error:
+    except ConfigError as error:
         raise DeliveryFailed(reason_of(error)) from None
+    except HttpError as error:
+        raise DeliveryFailed(UrlSecrets(spec.url, hide_path=True).mask(reason_of(error))) from None
     if head is None:
         raise DeliveryFailed(f"no response within {spec.timeout_s:g} s")
     if not 200 <= head.status < 300:

@@ -67,7 +67,7 @@ async def test_http_password_is_sent_and_not_shown() -> None:
         result = await check_http(definition(http=f"http://me:s%20ecret@127.0.0.1:{server.port}/"))
     assert b"authorization: basic bwu6cybly3jlda==" in server.heads[0]
     assert "ecret" not in result.output
-    assert "me:***@" in result.output
+    assert "http://***@" in result.output
 
 
 async def test_http_body_is_capped() -> None:

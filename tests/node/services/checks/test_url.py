@@ -9,8 +9,9 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
+from shoal.node.runtime.url_mask import mask_url
 from shoal.node.services.checks.http import check_http
-from shoal.node.transport.http.url import BadUrl, Url, hide_password
+from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import answer_with, definition, serving
 
@@ -170,7 +171,7 @@ async def test_url_is_requested(
         monkeypatch.setattr(trio, "open_tcp_stream", lead)
         port = str(server.port)
         result = await check_http(definition(http=url.replace("PORT", port)))
-    assert result.output == f"HTTP GET {hide_password(url.replace('PORT', port))}: 200 OK Output: "
+    assert result.output == f"HTTP GET {mask_url(url.replace('PORT', port))}: 200 OK Output: "
     assert Url.parse(url.replace("PORT", port)).target.encode() == target.encode("latin-1")
     first, *lines = server.heads[0].split(b"\r\n")
     assert first == f"GET {target} HTTP/1.1".encode("latin-1").lower()
@@ -190,28 +191,6 @@ async def test_invalid_url_is_critical_without_connecting(url: str, monkeypatch:
 )
 def test_port_defaults_to_that_of_the_scheme(url: str, address: str) -> None:
     assert Url.parse(url).address == address
-
-
-@pytest.mark.parametrize(
-    ("url", "shown"),
-    [
-        ("http://u:p@h/", "http://u:***@h/"),
-        ("http://u:p@h/a@b:c", "http://u:***@h/a@b:c"),
-        ("http://u@h/", "http://u@h/"),
-        ("http://u:@h/", "http://u:@h/"),
-        ("http://h/u:p@x", "http://h/u:p@x"),
-        ("http://u:pa%zz@h/", "http://u:***@h/"),
-        ("http://u:pa/ss@h/", "http://u:***@h/"),
-        ("http://u:pa?ss@h:x/", "http://u:***@h:x/"),
-        ("http://u:p[s@h/", "http://u:***@h/"),
-        ("http://u:p q@h/", "http://u:***@h/"),
-        ("http://u:p:q@h", "http://u:***@h"),
-        ("nonsense", "nonsense"),
-    ],
-)
-def test_url_password_is_redacted(url: str, shown: str) -> None:
-    """Outputs are published to all members, so this applies to invalid URLs too."""
-    assert hide_password(url) == shown
 
 
 @pytest.mark.parametrize("password", ["pa%zz", "pa/ss", "pa?ss", "p[s", "p q", "pass"])
@@ -255,4 +234,4 @@ def test_any_text_is_a_url_or_rejected(text: str) -> None:
             continue
         assert not any(byte < 0x20 or byte == 0x7F for byte in read.target.encode())
         assert isinstance(str(read) + read.hostname + read.authorization, str)
-        hide_password(url)
+        mask_url(url)

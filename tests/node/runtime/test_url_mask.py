@@ -1,0 +1,76 @@
+"""The rule for showing a URL, and for text that quotes one."""
+
+import pytest
+
+from shoal.node.runtime.url_mask import UrlSecrets, mask_url
+
+
+@pytest.mark.parametrize(
+    ("url", "shown"),
+    [
+        ("http://h:80/a/b", "http://h:80/a/b"),
+        ("http://h/?", "http://h/?"),
+        ("nonsense", "nonsense"),
+        ("", ""),
+        ("http://h/a?token=KEY", "http://h/a?***"),
+        ("http://h?KEY#KEY", "http://h?***"),
+        ("http://h/a#KEY?KEY", "http://h/a#***"),
+        ("http://KEY@h/", "http://***@h/"),
+        ("http://KEY:@h/", "http://***@h/"),
+        ("http://KEY:KEY:KEY@h", "http://***@h"),
+        ("http://KEY@KEY@h/?KEY", "http://***@h/?***"),
+        # An at sign that belongs to the path or the query
+        ("http://KEY@h.internal/a@b:c", "http://***@h.internal/a@b:c"),
+        ("http://localhost:80/@a", "http://localhost:80/@a"),
+        ("http://[::1]/@a", "http://[::1]/@a"),
+        ("http://h/a?mail=a@b&token=KEY", "http://h/a?***"),
+        # Credentials with characters that should have been escaped
+        ("http://u:KEY%zz[ @h/", "http://***@h/"),
+        ("http://u:KEY/KEY@h/", "http://***@h/"),
+        ("http://u.v:KEY/KEY@h/", "http://***@h/"),
+        ("http://u:123/KEY@h/", "http://***@h/"),
+        ("http://KEY/KEY@h/?KEY", "http://***@h/?***"),
+        ("http://u:KEY?KEY@h:x/", "http://***"),
+        ("http://u:KEY/KEY#KEY@h/", "http://***"),
+        ("http://KEY?KEY@h/", "http://***"),
+        # Other malformed URLs
+        (" HTTP://KEY@[::1/up?KEY\nKEY", " HTTP://***@[::1/up?***"),
+        ("u:KEY@h/a?KEY", "***@h/a?***"),
+        ("http:/KEY@h", "***@h"),
+        ("http:///KEY@h", "http://***@h"),
+        ("/login?next=KEY", "/login?***"),
+    ],
+)
+def test_credentials_query_and_fragment_are_masked(url, shown):
+    assert mask_url(url) == shown
+    assert "KEY" not in mask_url(url, hide_path=True)
+
+
+@pytest.mark.parametrize(
+    ("url", "shown"),
+    [("http://h/", "http://h"), ("http://u:p@h:1/a?b", "http://h:1/***"), ("http://h?a", "http://h/***")],
+)
+def test_webhook_shows_only_its_origin(url, shown):
+    assert mask_url(url, hide_path=True) == shown
+
+
+@pytest.mark.parametrize(
+    ("url", "text", "shown"),
+    [
+        ("http://h/a?full=1&db=main", "1 full main /a", "1 full main /a"),
+        ("http://h/a?x=KEY", "Cannot GET /a?x=KEY", "Cannot GET /a?***"),
+        ("http://h/a?n=1&api_key=s3cr", "bad key s3cr", "bad key ***"),
+        ("http://h/a?x=0123456789ab", "0123456789ab", "***"),
+        ("http://h/a?token=a%2Fb%3Dc", r"a/b=c a\/b=c a%252Fb%253Dc", "*** *** ***"),
+        ("http://h/a?x=1&y=KEY", "/a?x=1&amp;y=KEY next=%2Fa%3Fx%3D1%26y%3DKEY", "/a?*** next=%2Fa***"),
+        ("http://me:s3cret@h/", "me s3cret Basic bWU6czNjcmV0", "me *** Basic ***"),
+        ("http://s3cret@h/", "s3cret", "***"),
+        ("http://0123456789ab:x@h/", "0123456789ab x", "*** x"),
+    ],
+)
+def test_quoted_secrets_are_masked(url, text, shown):
+    assert UrlSecrets(url).mask(text) == shown
+
+
+def test_cut_leaves_no_part_of_a_secret():
+    assert UrlSecrets("http://h/?token=s3cret").mask_end(b"bad s3cret here", 8) == "*** here"
