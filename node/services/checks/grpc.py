@@ -22,6 +22,7 @@ from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.checks.result import CheckResult, critical, timeout_of
 from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
 from shoal.node.transport.http.proxy import find_proxy
+from shoal.node.transport.http.response_head import HttpError
 from shoal.node.transport.http.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
 from shoal.node.transport.http.tls import HTTP2, SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
@@ -61,8 +62,12 @@ CODES: Final = (
 class CallFailed(Exception):
     """The call failed with a gRPC status code."""
 
-    def __init__(self, code: str, reason: str) -> None:
-        super().__init__(f"rpc error: code = {code} desc = {reason}")
+    def __init__(self, code: str, description: str, summary: str | None = None) -> None:
+        """If the description quotes the server, `summary` must replace it with the agent's own words, or with ""."""
+        super().__init__(f"rpc error: code = {code} desc = {description}")
+        known_code = code if code in CODES else "Unknown"
+        summary = description if summary is None else summary
+        self.reason = f"rpc error: code = {known_code}" + (f" desc = {summary}" if summary else "")
 
 
 class _Unprocessed(CallFailed):
@@ -82,7 +87,7 @@ async def check_grpc(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -
     except trio.TooSlowError:
         return critical(str(CallFailed("DeadlineExceeded", "context deadline exceeded")))
     except CallFailed as error:
-        return critical(str(error))
+        return CheckResult(CheckStatus.CRITICAL, str(error), error.reason)
     if status != SERVING:
         return critical(UNHEALTHY)
     return CheckResult(CheckStatus.PASSING, f"gRPC check {target}: success")
@@ -114,9 +119,9 @@ async def _connect(definition: CheckDefinition, address: str, tls: ClientTls) ->
         reason = "authentication handshake failed:"
         name = definition.tls_server_name or split_address(address)[0]
         return await wrap_tls(tcp, name, HTTP2, skip_verify=definition.tls_skip_verify, tls=tls)
-    except (DialError, OSError, trio.BrokenResourceError) as error:
+    except (DialError, HttpError, OSError, trio.BrokenResourceError) as error:
         why = f'connection error: desc = "transport: {reason} {reason_of(error)}"'
-        raise CallFailed("Unavailable", why) from None
+        raise CallFailed("Unavailable", why, error.summary if isinstance(error, HttpError) else None) from None
 
 
 class _Call:
@@ -227,12 +232,13 @@ class _Call:
         status = self._headers.get(":status", "")
         kind = self._headers.get("content-type", "")
         if status != "200" or not kind.startswith(CONTENT_TYPE):
-            raise CallFailed("Unknown", f"{status} with the content type {kind!r} is not a gRPC response")
+            description = f"{status} with the content type {kind!r} is not a gRPC response"
+            raise CallFailed("Unknown", description, summary="not a gRPC response")
         code = self._headers.get("grpc-status", "")
         if code != "0":
             numbers = list(map(str, range(len(CODES))))
             name = CODES[numbers.index(code)] if code in numbers else f"Code({code})"
-            raise CallFailed(name, unquote(self._headers.get("grpc-message", "")))
+            raise CallFailed(name, unquote(self._headers.get("grpc-message", "")), summary="")
         return decode_response(self._body)
 
 

@@ -4,10 +4,10 @@ The body is read until it ends or the check times out, and the output ends with 
 """
 
 from shoal.node.runtime.url_mask import UrlSecrets, mask_url
-from shoal.node.services.checks.result import CheckResult, Tail, critical, timeout_of
+from shoal.node.services.checks.result import CheckResult, Tail, timeout_of
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.fetch import Fetch
-from shoal.node.transport.http.response_head import HttpError
+from shoal.node.transport.http.response_head import HttpError, describe_status
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls
 from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.check import CheckStatus
@@ -26,7 +26,7 @@ async def check_http(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -
     try:
         url = Url.parse(definition.http)
     except BadUrl as error:
-        return critical(f"invalid URL {quote(shown)}: {error}")
+        return CheckResult(CheckStatus.CRITICAL, f"invalid URL {quote(shown)}: {error}", f"invalid URL: {error}")
     fetch = Fetch(
         method,
         url,
@@ -45,11 +45,13 @@ async def check_http(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -
         if (head := await fetch.run(timeout_of(definition), body.add)) is None:
             raise HttpError(TIMED_OUT)
     except HttpError as error:
-        return critical(secrets.mask(f'{method.capitalize()} "{mask_url(str(fetch.url))}": {reason_of(error)}'))
+        output = f'{method.capitalize()} "{mask_url(str(fetch.url))}": {reason_of(error)}'
+        return CheckResult(CheckStatus.CRITICAL, secrets.mask(output), secrets.mask(error.summary))
     if fetch.url != url:
         secrets = UrlSecrets(definition.http, fetch.url.unmasked)
     page = secrets.mask_end(body.raw(), definition.output_size)
     output = f"HTTP {method} {shown}: {secrets.mask(head.status_text)} Output: {page}"
     if 200 <= head.status < 300:
         return CheckResult(CheckStatus.PASSING, output)
-    return CheckResult(CheckStatus.WARNING if head.status == 429 else CheckStatus.CRITICAL, output)
+    status = CheckStatus.WARNING if head.status == 429 else CheckStatus.CRITICAL
+    return CheckResult(status, output, describe_status(head.status))

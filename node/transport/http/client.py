@@ -41,11 +41,11 @@ def encode_request(method: str, target: str, headers: Sequence[tuple[str, str]],
         HttpError: the method, the target or a header is invalid.
     """
     if not _TOKEN.fullmatch(method) or _CONTROL.search(target):
-        raise HttpError(f"invalid request line {quote(f'{method} {mask_url(target)}')}")
+        raise HttpError.quoting("invalid request line", quote(f"{method} {mask_url(target)}"))
     lines = [f"{method} {target} HTTP/1.1"]
     for name, value in headers:
         if not _TOKEN.fullmatch(name) or _CONTROL.search(value):
-            raise HttpError(f"invalid header {quote(name)}")
+            raise HttpError.quoting("invalid header", quote(name))
         lines.append(f"{name}: {value.strip()}")
     if body or method in ("POST", "PUT"):  # servers expect a length with these methods
         lines.append(f"Content-Length: {len(body)}")

@@ -12,9 +12,17 @@ from dataclasses import dataclass, replace
 import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
-from shoal.node.runtime.url_mask import mask_url
+from shoal.node.runtime.url_mask import MASK, mask_url
 from shoal.node.transport.http.client import HttpClient, encode_request
-from shoal.node.transport.http.dial import DialError, dial, encode_host, join_address, reason_of, split_address
+from shoal.node.transport.http.dial import (
+    NAME_LENGTH_MAX,
+    DialError,
+    dial,
+    encode_host,
+    join_address,
+    reason_of,
+    split_address,
+)
 from shoal.node.transport.http.proxy import find_proxy
 from shoal.node.transport.http.response_head import HttpError, ResponseHead
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
@@ -64,8 +72,18 @@ class Fetch:
                 await self._request(on_data)
         except (DialError, OSError, ValueError, trio.BrokenResourceError) as error:
             if self._response is None:
-                raise HttpError(reason_of(error)) from None
+                raise HttpError(reason_of(error), self._summarize(error)) from None
         return self._response
+
+    def _summarize(self, error: Exception) -> str:
+        """Return why a connection failed, without the name of a host that a server chose."""
+        summary = reason_of(error)
+        if self.url.hostname == self._first_url.hostname:
+            return summary
+        name = self.url.hostname.removesuffix(".")
+        if len(name) > NAME_LENGTH_MAX:  # the error has only its start
+            return "after a redirect: no such host"
+        return "after a redirect: " + (summary.replace(name, MASK) if name else summary)
 
     async def _request(self, on_data: Callable[[bytes], None]) -> None:
         for _ in range(REDIRECTS_MAX):
@@ -88,7 +106,7 @@ class Fetch:
         url = self.url
         skip_verify = self.tls_skip_verify
         if url.scheme not in ("http", "https"):
-            raise HttpError(f"unsupported protocol scheme {quote(url.scheme)}")
+            raise HttpError.quoting("unsupported protocol scheme", quote(url.scheme))
         proxy = find_proxy(url.scheme, url.address, skip_verify=skip_verify, tls=self.tls)
         headers = self._headers()
         if proxy is not None and proxy.speaks_http and url.scheme == "http":  # forwarded without a tunnel
@@ -108,7 +126,7 @@ class Fetch:
         try:
             url = Url.parse(head.location, self.url)
         except BadUrl as error:
-            raise HttpError(f"invalid Location header {quote(mask_url(head.location))}: {error}") from None
+            raise HttpError.quoting("invalid Location header", f"{quote(mask_url(head.location))}: {error}") from None
         if len(url.target) > TARGET_SIZE_MAX:
             raise HttpError(f"redirected to a path and query of over {TARGET_SIZE_MAX} bytes")
         if head.location.lower().startswith(f"{url.scheme}:"):  # the caller's Host header follows only relative ones

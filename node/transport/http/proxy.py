@@ -15,9 +15,10 @@ from typing import Final
 
 import trio
 
+from shoal.node.runtime.url_mask import UrlSecrets
 from shoal.node.transport.http.client import encode_request
 from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
-from shoal.node.transport.http.response_head import HttpError, ResponseHead
+from shoal.node.transport.http.response_head import HttpError, ResponseHead, describe_status
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.node.transport.http.url import DEFAULT_PORTS, BadUrl, Url
 from shoal.protocol.address import PORT_MAX, canonical_host, is_loopback
@@ -74,7 +75,8 @@ class Proxy:
         """Connect to `host:port` through the proxy, which resolves the host.
 
         Raises:
-            DialError, trio.BrokenResourceError: the proxy is unreachable, or did not open the tunnel.
+            DialError, trio.BrokenResourceError: the proxy is unreachable, or a SOCKS proxy did not open the tunnel.
+            HttpError: an HTTP proxy did not open the tunnel.
         """
         stream = await self.connect()
         try:
@@ -87,14 +89,12 @@ class Proxy:
     async def _request_connect(self, stream: trio.abc.Stream, address: str) -> None:
         head = ResponseHead(CONNECT_HEAD_SIZE_MAX)
         headers = [("Host", address), ("User-Agent", "Go-http-client/1.1"), *self.headers]
-        try:
-            await stream.send_all(encode_request("CONNECT", address, headers))
-            while not head.is_complete:
-                head.feed(bytes(await stream.receive_some(1)))  # any byte after the head belongs to the service
-        except HttpError as error:
-            raise DialError(str(error)) from None
+        await stream.send_all(encode_request("CONNECT", address, headers))
+        while not head.is_complete:
+            head.feed(bytes(await stream.receive_some(1)))  # any byte after the head belongs to the service
         if head.status != 200:
-            raise DialError(head.status_text.partition(" ")[2] or "unknown status code")
+            phrase = UrlSecrets(self.url.unmasked).mask(head.status_text.partition(" ")[2])
+            raise HttpError(phrase or "unknown status code", f"the proxy responded with {describe_status(head.status)}")
 
     async def _request_socks(self, stream: trio.abc.Stream, address: str) -> None:
         """Negotiate a connection as in RFC 1928, with a user name and password as in RFC 1929."""

@@ -7,7 +7,8 @@ parser works line by line and keeps only the headers that checks and webhooks ne
 """
 
 import re
-from typing import Final
+from http import HTTPStatus
+from typing import Final, Self
 
 from shoal.node.runtime.url_mask import mask_url
 from shoal.protocol.catalog.text import quote
@@ -28,6 +29,24 @@ _LENGTH: Final = re.compile(rb"0*([0-9]{1,19})")
 
 class HttpError(Exception):
     """The request cannot be sent, or the response is not valid HTTP. The text is the reason."""
+
+    def __init__(self, message: str, summary: str = "") -> None:
+        super().__init__(message)
+        self.summary = summary or message
+        """The message without any text from the request or the response, which may hold secrets."""
+
+    @classmethod
+    def quoting(cls, summary: str, quoted: str) -> Self:
+        """Return an error whose message goes on to quote the request or the response."""
+        return cls(f"{summary} {quoted}", summary)
+
+
+def describe_status(status: int) -> str:
+    """Return a status with its standard phrase, if it has one, as in `HTTP 401 Unauthorized`."""
+    try:
+        return f"HTTP {status} {HTTPStatus(status).phrase}"
+    except ValueError:
+        return f"HTTP {status}"
 
 
 class ResponseHead:
@@ -88,7 +107,7 @@ class ResponseHead:
         encodings = self._values[b"transfer-encoding"] if (self._version or (0, 0)) >= (1, 1) else []
         lengths = self._values[b"content-length"]
         if encodings and [encoding.lower() for encoding in encodings] != [b"chunked"]:
-            raise HttpError(f"unsupported Transfer-Encoding {_quote(b', '.join(encodings))}")
+            raise HttpError.quoting("unsupported Transfer-Encoding", _quote(b", ".join(encodings)))
         if len(set(lengths)) > 1:
             raise HttpError("conflicting Content-Length headers")
         if encodings:
@@ -97,7 +116,7 @@ class ResponseHead:
             return b""
         length = _LENGTH.fullmatch(lengths[0])
         if length is None or int(length[1]) >= 1 << 63:
-            raise HttpError(f"bad Content-Length {_quote(lengths[0])}")
+            raise HttpError.quoting("bad Content-Length", _quote(lengths[0]))
         return b"Content-Length: %b\r\n" % length[1]
 
     def _parse_line(self, line: bytes) -> None:
@@ -107,13 +126,13 @@ class ResponseHead:
             self.is_complete = True
         elif line[0] in _BLANKS:
             if self._last is None:
-                raise HttpError(f"malformed header {_quote(line)}")
+                raise HttpError.quoting("malformed header", _quote(line))
             if self._last:
                 self._last[-1] = (self._last[-1] + b" " + line.strip(_BLANKS)).strip(_BLANKS)[:LINE_SIZE_MAX]
         else:
             name, colon, value = line.partition(b":")
             if not colon:
-                raise HttpError(f"malformed header {_quote(line)}")
+                raise HttpError.quoting("malformed header", _quote(line))
             values = self._values.get(name.lower())
             if values is None or len(values) >= VALUES_MAX:
                 self._last = []
@@ -124,7 +143,7 @@ class ResponseHead:
     def _parse_status(self, line: bytes) -> None:
         match = _STATUS_LINE.fullmatch(line)
         if match is None:
-            raise HttpError(f"malformed HTTP response {_quote(line)}")
+            raise HttpError.quoting("malformed HTTP response", _quote(line))
         self._version = int(match[1]), int(match[2])
         self.status = int(match[4])
         self.status_text = match[3].decode(errors="replace")
