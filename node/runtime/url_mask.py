@@ -87,12 +87,12 @@ class UrlSecrets:
         return "".join(shown) + data[position:].decode(errors="replace")
 
     def _find(self, data: bytes) -> Iterator[tuple[int, int]]:
-        """Yield the start and the end of each secret. The question mark that identifies a query stays visible."""
+        """Yield the start and the end of each secret. The delimiter that identifies a part stays visible."""
         for spelling in self._spellings:
             end = 0
             while (start := data.find(spelling, end)) >= 0:
                 end = start + len(spelling)
-                yield start + spelling.startswith((b"?", b"#")), end
+                yield start + spelling.startswith((b"?", b"#")), end - spelling.endswith(b"@")
 
 
 def _split(text: str) -> _Parts:

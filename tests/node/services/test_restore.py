@@ -116,3 +116,13 @@ async def test_checks_of_an_earlier_release_run_before_they_are_published(autoju
     await run_for_a_while(fixture, TCP)
     await fixture.store._save(("DELETE FROM meta", ()), ("DELETE FROM check_states", ()))
     assert await restart(fixture) == [PASSING]
+
+
+async def test_stored_output_of_an_earlier_release_is_masked(autojump_clock, fixture):
+    url = "http://s3cret@db/?token=s3cret"
+    fixture.outcomes["c"] = CheckResult(PASSING, f"HTTP GET {url}: 200 OK Output: ")
+    await run_for_a_while(fixture, replace(BASE, http=url))
+    fixture.outcomes.clear()
+    await restart(fixture)
+    outputs = [Check.decode("c", value).output for key, value in fixture.news if key == b"cc"]
+    assert outputs[0] == "HTTP GET http://***@db/?***: 200 OK Output: "
