@@ -346,8 +346,8 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "Allow checks that run commands, but only those in the agent's configuration files. Clients of the HTTP APIs "
         "cannot register one.")] = False
     check_update_interval: Annotated[float, Setting(Kind.GRACE,
-        "How often other members are told of a change in only the output of a passing check. 0 tells them of every "
-        "change.", is_long=True)] = 300.0
+        "How often other members are told of a change in only the output of a passing check. 0 means every 10 s, as "
+        "for a failing check.", is_long=True)] = 300.0
     """Seconds."""
     check_tls_ca: Annotated[Path | None, Setting(Kind.PATH,
         "CA certificates (PEM) that health checks trust, in addition to the system's.", is_reloaded=True)] = None

@@ -57,6 +57,8 @@ class LocalCheck:
     """When the current run of critical results began, on Trio's clock. The initial critical status does not count."""
     last_output: str = ""
     """The last output that a TTL check's owner reported since its registration."""
+    has_result: bool = False
+    """Whether this process has had a result for the current definition: a run, a report or the expiry of a TTL."""
 
     @property
     def critical_s(self) -> float:

@@ -1,9 +1,9 @@
 """Publishes this node's services and checks as facts.
 
-A new check or status is published immediately. A change of output alone is published at most every 10 s, or a check
-that prints a timestamp would be sent on every run. Consul waits 5 minutes because each update is a Raft write;
-here it costs a few hundred bytes, and operators want current output. The engine also limits the output of all checks
-together (`protocol.swim.facts.pacer`).
+A new check or status is published immediately. A change of output alone waits, or a check that prints a timestamp would
+wake every member and every blocking query on each run. The output of a failing check, which an operator is likely to
+read, is published at most every 10 s. That of a passing check waits for `check_update_interval`, unless it is the
+check's first result. The engine also limits the output of all checks together (`protocol.swim.facts.pacer`).
 
 A service is published at the end of a change, with the manifest of its checks (`protocol.catalog.manifest`), and again
 whenever it gains or loses a check. A new status republishes only the check, unless it recovers while others still fail.
@@ -34,6 +34,7 @@ from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.error import InvalidRequest
 
 OUTPUT_EVERY_S = 10.0
+"""The shortest time between two publications of a check that differ only in output."""
 
 _log = logging.getLogger("shoal.service")
 
@@ -57,11 +58,16 @@ class ServicePublisher:
     """Calls `publish` once for each change. Call `flush` after a batch of changes."""
 
     def __init__(
-        self, publish: Publish, unix_time: Callable[[], float] = wall_time, publish_output: Publish | None = None
+        self,
+        publish: Publish,
+        unix_time: Callable[[], float] = wall_time,
+        publish_output: Publish | None = None,
+        check_update_interval_s: float = 0.0,
     ) -> None:
         """`publish_output`, if given, is called instead for a change of output alone."""
         self.publish = publish
         self._publish_output = publish_output
+        self._passing_output_every_s = max(OUTPUT_EVERY_S, check_update_interval_s)
         self._unix_time = unix_time
         self._services: dict[str, bytes] = {}
         self._checks: dict[str, _Published] = {}
@@ -102,8 +108,11 @@ class ServicePublisher:
         if self._services.pop(id, None) is not None:
             try_publish(self.publish, service_key(id), None)
 
-    def put_check(self, check: Check) -> None:
-        """Publish a check if it changed, deferring a change of output alone. A new check needs a `flush`."""
+    def put_check(self, check: Check, *, is_first_result: bool = False) -> None:
+        """Publish a check if it changed, deferring a change of output alone. A new check needs a `flush`.
+
+        `is_first_result` means that the published output is empty, or from an earlier process or definition.
+        """
         published = self._checks.get(check.id)
         if published is None or published.check.service_id != check.service_id:
             self._publish_with_new_token(check)
@@ -113,11 +122,12 @@ class ServicePublisher:
             self._publish_check(check)
         elif published.value == check.encode():
             self._forget_waiting(check.id)
-        elif published.at + OUTPUT_EVERY_S <= trio.current_time():
-            self._publish_check(check, is_only_output=True)
+        elif check.id in self._waiting and not is_first_result:
+            self._waiting[check.id] = check  # it keeps the deadline of the output that it replaces
         else:
-            self._waiting[check.id] = check
-            self._schedule.arm(check.id, published.at + OUTPUT_EVERY_S)
+            is_routine = check.status is CheckStatus.PASSING and not is_first_result
+            delay_s = self._passing_output_every_s if is_routine else OUTPUT_EVERY_S
+            self._publish_output_at(check, published.at + delay_s)
 
     def drop_check(self, id: str) -> None:
         """Publish the removal of a check; needs a `flush`."""
@@ -133,6 +143,13 @@ class ServicePublisher:
         """Publish deferred outputs until canceled."""
         while True:
             self._publish_check(self._waiting[await self._schedule.next_due()], is_only_output=True)
+
+    def _publish_output_at(self, check: Check, due: float) -> None:
+        if due <= trio.current_time():
+            self._publish_check(check, is_only_output=True)
+        else:
+            self._waiting[check.id] = check
+            self._schedule.arm(check.id, due)
 
     def _publish_status(self, check: Check, before: CheckStatus) -> None:
         """Publish a new status. A reader that missed the failure of another check must not act on a recovery alone."""

@@ -65,6 +65,7 @@ class ServiceRegistry:
         *,
         scripts_enabled: bool,
         local_scripts_enabled: bool = False,
+        check_update_interval_s: float = 0.0,
         unix_time: Callable[[], float] = wall_time,
         perform: Perform = perform,
         publish: Publish = lambda *_: None,
@@ -96,7 +97,7 @@ class ServiceRegistry:
         self._retire_unconfigured = retire_unconfigured
         self.store = store
         self._inventory = Inventory()
-        self._publisher = ServicePublisher(publish, unix_time, publish_output)
+        self._publisher = ServicePublisher(publish, unix_time, publish_output, check_update_interval_s)
         self._has_published = False
         self._ttls = Timers()
         self._states = CheckStates(store, unix_time)
@@ -373,7 +374,10 @@ class ServiceRegistry:
     def add_check(self, check: Check, definition: CheckDefinition | None, last_output: str = "") -> None:
         """Add, publish and schedule a check that is already on disk."""
         before = self._inventory.checks.get(check.id)
-        self._inventory.put_check(LocalCheck(check, definition, last_output=last_output))
+        local = LocalCheck(check, definition, last_output=last_output)
+        if before is not None and definition is not None and not self._invalidates_result(definition):
+            local.has_result = before.has_result
+        self._inventory.put_check(local)
         if definition is not None:
             self._schedule(definition, None if before is None else before.definition)
         self._publisher.put_check(check)
@@ -444,12 +448,14 @@ class ServiceRegistry:
             local.critical_since = None
         elif local.critical_since is None:
             local.critical_since = trio.current_time()
+        is_first_result = not local.has_result
+        local.has_result = True
         check = local.check
         if (check.status, check.output) == (status, output):
             return
         local.check = replace(check, status=status, output=output)
         self.result_count += 1
-        self._publisher.put_check(local.check)
+        self._publisher.put_check(local.check, is_first_result=is_first_result)
         if status is not check.status:
             level = logging.WARNING if status is CheckStatus.CRITICAL else logging.INFO
             log_event(_log, level, f"check-{status.value}", name=check.name, id=check.id, service=check.service_id)

@@ -345,7 +345,11 @@ class History:
             "restart_grace": self.restart_grace_s,
             "link_timeout": self.link_timeout_s,
         }
-        return {"reap_after": self.reap_after_s} | {name: seconds for name, seconds in chosen.items() if seconds}
+        settings = {"reap_after": self.reap_after_s} | {name: seconds for name, seconds in chosen.items() if seconds}
+        if any(step.operation is Operation.CHATTER for step in self.steps):
+            # By default, the output of passing checks is published too rarely to be a load.
+            settings["check_update_interval"] = 0.0
+        return settings
 
     def __str__(self) -> str:
         switches = [word for word, name in _SWITCHES.items() if getattr(self, name)]

@@ -31,6 +31,7 @@ async def open_services(config, store, rng=None, unix_time=wall_time):
         rng or new_rng(),
         scripts_enabled=config.enable_script_checks,
         local_scripts_enabled=config.enable_local_script_checks,
+        check_update_interval_s=config.check_update_interval,
         unix_time=unix_time,
     )
     await restore_services(registry, config, unix_time)
@@ -62,6 +63,7 @@ class ServiceFixture:
         self.published: dict[bytes, bytes] = {}
         self.news: list[tuple[bytes, bytes | None]] = []
         self.scripts_enabled = False
+        self.check_update_interval = Config(data_dir=directory).check_update_interval
         self.definitions = Definitions()
         self._nursery = nursery
         self._scope = trio.CancelScope()
@@ -82,7 +84,10 @@ class ServiceFixture:
         self.stop()
         self.store = Store.open(self.directory)
         config = Config(
-            data_dir=self.directory, enable_script_checks=self.scripts_enabled, definitions=self.definitions
+            data_dir=self.directory,
+            enable_script_checks=self.scripts_enabled,
+            definitions=self.definitions,
+            check_update_interval=self.check_update_interval,
         )
         registry = await open_services(config, self.store, Random(1), self.unix_time)
         registry._publisher.publish = self.publish

@@ -56,7 +56,8 @@ def print_timestamps(owner, check_count, stop):
 def test_changing_output_does_not_delay_deploys(tmp_path, check_count, duration_s):
     """The output alone would spend a receiver's burst within the duration."""
     stop = Event()
-    with running_consul_cluster(tmp_path, 3, "--profile", "wan") as cluster, ThreadPoolExecutor(1) as pool:
+    options = ("--profile", "wan", "--check-update-interval", "0s")  # by default, passing output is hardly a load
+    with running_consul_cluster(tmp_path, 3, *options) as cluster, ThreadPoolExecutor(1) as pool:
         root, owner, reader = in_ring_order(cluster.agents)
         for first in range(0, check_count, CHECKS_EACH):
             ids = [f"check-{number}" for number in range(first, first + CHECKS_EACH)]

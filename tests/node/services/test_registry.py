@@ -245,7 +245,8 @@ async def test_check_runs_and_publishes_despite_repeated_registration(
 
 
 async def test_output_alone_is_published_every_ten_seconds(autojump_clock: MockClock, fixture: ServiceFixture) -> None:
-    """A new status is published at once, a new output every 10 s, and an unchanged one never."""
+    """Without an interval, a new status is published at once, a new output every 10 s, and an unchanged one never."""
+    fixture.check_update_interval = 0.0
     registry = await fixture.start()
     await registry.register_check(ttl("c", 1_000.0))
     await registry.update_ttl("c", PASSING, "0")

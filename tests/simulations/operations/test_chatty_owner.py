@@ -27,6 +27,8 @@ from tests.support.effort import long_cases
 pytestmark = pytest.mark.slow
 
 CHECKS_EACH = 50
+PROMPT_OUTPUT = {"check_update_interval": 0}
+"""By default, the output of passing checks is published too rarely to be a load."""
 
 
 @pytest.fixture
@@ -85,7 +87,7 @@ def run_chatty_owner(check_count, duration_s, rejected):
         await trio.sleep(10 + 5 * check_count / 32)
         assert all(listed_check(reader, owner, id).output == owner.node.services.check(id).output for id in ids)
 
-    simulate(script, 3, profile="wan")
+    simulate(script, 3, profile="wan", **PROMPT_OUTPUT)
 
 
 @pytest.mark.parametrize("check_count", [400, *long_cases(200)])
@@ -98,7 +100,7 @@ def test_changing_output_does_not_delay_deploys_at_the_real_limits(rejected, che
     run_chatty_owner(check_count, duration_s, rejected)
 
 
-@simulated(nodes=2, profile="wan")
+@simulated(nodes=2, profile="wan", **PROMPT_OUTPUT)
 async def test_status_notes_output_that_is_far_behind(cluster):
     owner, reader = cluster.machines
     ids = await add_checks(owner, 600)
