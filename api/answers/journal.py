@@ -42,7 +42,8 @@ class JournalEntryAnswer(TypedDict):
     previous: NotRequired[str]
     """The status before. It is omitted for a new member or check."""
     reason: NotRequired[str]
-    """The reason for maintenance, which is a check with the status `maintenance`. A `service-deregister` has one if
+    """The reason for maintenance, which is a check with the status `maintenance`. A `check-status` has one if a check
+    of this node failed; `previous` equals `status` if only the reason is new. A `service-deregister` has one if
     nobody asked for it: the instance stayed critical too long, or its member left on an error. An `agent-down` has
     one if an internal error ended the node: the error's class and place."""
     evidence: NotRequired[Sequence[str]]

@@ -1,7 +1,7 @@
 """Removes what may be secret from the settings and the log, for a support bundle.
 
 Keys and tokens are never logged. But a handler's command line or URL can contain a credential, and so can the output
-of a script or a check, or an error that quotes a configuration file.
+of a script or a check, the reason why a check failed, or an error that quotes a configuration file.
 """
 
 import logging
@@ -20,7 +20,7 @@ VERBATIM_LOGGERS: Final = frozenset(
     for name in ("address", "driver", "events", "join", "license", "member", "node", "state", "stream", "trace")
 )
 """Loggers that never quote such text. Messages of all others lose their arguments."""
-MASKED_FIELDS: Final = frozenset({"error", "output"})
+MASKED_FIELDS: Final = frozenset({"error", "output", "reason"})
 
 
 def redacted_settings(config: Config) -> dict[str, Any]:

@@ -1,6 +1,8 @@
 """Turns the events of members, services and checks into observations for the journal.
 
-User events, check output and the values of tags and metadata are left out, because they may contain secrets.
+User events, check output and the values of tags and metadata are left out, because they may contain secrets. For
+its own checks, a node records why they fail, in its own words (`CheckResult.reason`). Reasons are not published, so the
+entries about the checks of other nodes have none.
 """
 
 from collections.abc import Awaitable, Callable
@@ -8,13 +10,13 @@ from zlib import crc32
 
 import trio
 
-from shoal.node.events.event import CheckChange, Event, ServiceChange, ServiceChangeKind
+from shoal.node.events.event import CheckChange, CheckChangeKind, Event, ServiceChange, ServiceChangeKind
 from shoal.node.journal.actions import current_requester
 from shoal.node.journal.entry import AGENT, CHECK, MEMBER, SERVICE, Entry, Observation
 from shoal.node.journal.evidence import summarize
 from shoal.node.journal.journal import Journal
 from shoal.node.runtime.host import wall_time
-from shoal.node.services.losses import Losses
+from shoal.node.services.losses import REAPED_NOTE, Losses
 from shoal.node.storage.services import Edit
 from shoal.node.transport.driver import Driver, MembersChanged, Rejected
 from shoal.node.view.completeness import Completeness
@@ -22,7 +24,8 @@ from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.entry import ListEntry
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.address import format_host_port
-from shoal.protocol.catalog.check import SERF_HEALTH_ID, CheckStatus, is_pending_id, maintenance_reason
+from shoal.protocol.catalog.check import SERF_HEALTH_ID, Check, CheckStatus, is_pending_id, maintenance_reason
+from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, OthersDropped
 from shoal.protocol.swim.members.member import Member
@@ -65,12 +68,17 @@ class Recorder:
         completeness: Completeness,
         losses: Losses,
         unix_time: Callable[[float], float],
+        find_reason: Callable[[Check], str],
     ) -> None:
         self._journal = journal
         self._engine = engine = driver.engine
         self._list = members
         self._completeness = completeness
         self._losses = losses
+        self._find_reason = find_reason
+        """Returns why one of this node's checks has its status."""
+        self._reaped: dict[str, str] = {}
+        """By ID, why this node has removed a service, from the edit until the catalog reports the removal."""
         self._names = driver.names
         self._unix_time = unix_time
         self._own_id = format_ulid(engine.context.own_id)
@@ -139,6 +147,7 @@ class Recorder:
         """Begin a new epoch, because this node has left and emptied its member list."""
         self._epoch += 1
         self._recorded.clear()
+        self._reaped.clear()
         self._following.cancel()
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
@@ -300,7 +309,8 @@ class Recorder:
         entry = entry._replace(datacenter=change.datacenter)
         if kind is ServiceChangeKind.DEREGISTERED:
             owner = MemberId(parse_ulid(change.node_id))
-            entry = entry._replace(reason=self._losses.reason_for_removal(owner, service))
+            own_reason = self._reaped.pop(service.id, "") if change.node_id == self._own_id else ""
+            entry = entry._replace(reason=own_reason or self._losses.reason_for_removal(owner, service))
         version = None if kind is ServiceChangeKind.DEREGISTERED else f"{crc32(service.encode()):x}"
         self._observe(entry, change.node_id, version, is_new=kind is ServiceChangeKind.REGISTERED)
 
@@ -316,7 +326,7 @@ class Recorder:
             reason = maintenance_reason(check.notes) if status else ""
         else:
             text = f"is {status}" if status else "was removed"
-            reason = ""
+            reason = self._find_reason(check) if status and change.node_id == self._own_id else ""
         service = check.service_id if change.service is None else change.service.name
         names = check.id, change.node, service, check.service_id
         entry = Entry(
@@ -324,6 +334,15 @@ class Recorder:
         )
         entry = entry._replace(datacenter=change.datacenter)
         self._observe(entry, change.node_id, "" if status else None, is_new=not previous)
+
+    def record_reason(self, check: Check, service: Service | None, reason: str) -> None:
+        """Record a failing result of one of this node's checks, which already had that status."""
+        status = check.status.value
+        node = self._list.shown_name(self._engine.own_member)
+        names = check.id, node, "" if service is None else service.name, check.service_id
+        entry = Entry(CHECK, wall_time(), CheckChangeKind.STATUS.value, check.name, f"is still {status}", *names)
+        # It has no subject, because the baseline would discard it as a repetition.
+        self._journal.record(Observation(entry._replace(status=status, previous=status, reason=reason)))
 
     def _observe(
         self, entry: Entry, node_id: str, version: str | None, *, is_new: bool, was_unreachable: bool = False
@@ -335,6 +354,10 @@ class Recorder:
 
     def handle_edit(self, edit: Edit) -> None:
         """Record who changed this node's services, checks or maintenance, if it was a request."""
+        for id in edit.services:
+            self._reaped.pop(id, None)
+            if edit.is_reaping and not self._engine.standing.has_left:
+                self._reaped[id] = f"{REAPED_NOTE}: {edit.reaping_reason}" if edit.reaping_reason else REAPED_NOTE
         if current_requester() is None:
             return
 

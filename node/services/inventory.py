@@ -59,6 +59,10 @@ class LocalCheck:
     """The last output that a TTL check's owner reported since its registration."""
     has_result: bool = False
     """Whether this process has had a result for the current definition: a run, a report or the expiry of a TTL."""
+    reason: str = ""
+    """Why its last result did not pass (`CheckResult.reason`)."""
+    recorded_reasons: tuple[str, ...] = ()
+    """The reasons that the log and the history have been given for its current status."""
 
     @property
     def critical_s(self) -> float:
@@ -161,10 +165,11 @@ class Inventory:
         """Return whether a service comes from a configuration file."""
         return self._token_id("services", service_id) == CONFIGURED
 
-    def plan_reaping(self, service_id: str) -> Edit:
-        """Like `plan_removal`, because a check stayed critical."""
+    def plan_reaping(self, service_id: str, reason: str) -> Edit:
+        """Like `plan_removal`, because a check stayed critical. `reason` is that of the check's last result."""
         edit = self.plan_removal(service_id)
         edit.is_reaping = True
+        edit.reaping_reason = reason
         edit.token_id = CONFIGURED if self.is_configured(service_id) else ""
         return edit
 

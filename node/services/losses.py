@@ -46,6 +46,8 @@ from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.values.evidence import LEFT_ON_ERROR_NOTE
 from shoal.protocol.ulid import MemberId
 
+REAPED_NOTE = "its check stayed critical"
+
 
 class Losses:
     """Keeps the records in step with the reapings, the leaves on an error, and the failures of ephemeral members."""
@@ -227,7 +229,7 @@ class Losses:
         """Return why an instance that has just left the catalog is a loss, or an empty string if it was retired."""
         reaping = self._reapings.get(owner, {}).get(reaping_key(service.name.lower()))
         if reaping is not None and reaping.instance_id == service.id:
-            return "its check stayed critical"
+            return REAPED_NOTE
         member = self._membership.get(owner)
         is_abandoned = member is not None and member.record.left_on_error and service.id != METRICS_ID
         if is_abandoned:

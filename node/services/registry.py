@@ -48,6 +48,13 @@ FINAL_GOSSIP_S = 0.6
 """How long it then stays to spread a new status. That leaves the relay tree time to retransmit or fail over."""
 STEPS_PER_ITERATION = 32
 """Yielding between steps keeps a reload of a thousand services from stalling the engine for half a second."""
+REASONS_MAX = 3
+"""How many different reasons are recorded while a check keeps its status.
+
+One is too few: a starting server first refuses connections, and only then responds with the 401 that matters. Without a
+limit, an error that includes a changing address would be recorded on every run.
+"""
+REPORTED_REASON = "reported by the application"
 
 _log = logging.getLogger("shoal.service")
 
@@ -74,6 +81,7 @@ class ServiceRegistry:
         require_large_values: Callable[[str], None] = lambda _: None,
         require_unused_keys: Callable[[Iterable[bytes]], None] = lambda _: None,
         on_edit: Callable[[Edit], None] = lambda _: None,
+        on_new_reason: Callable[[Check, str], None] = lambda _check, _reason: None,
         retire_lost: Callable[[str], Awaitable[bool]] | None = None,
         retire_unconfigured: Callable[[Iterable[Service]], list[str]] = lambda _: [],
         supervisor: Supervisor | None = None,
@@ -93,6 +101,8 @@ class ServiceRegistry:
         """Given the services that a caller's edit affects, returns False to ignore the edit, or raises to reject it."""
         self._on_edit = on_edit
         """Called for each change, once it is stored."""
+        self._on_new_reason = on_new_reason
+        """Called for a failing result that is worth recording although the check already had that status."""
         self._retire_lost = retire_lost
         self._retire_unconfigured = retire_unconfigured
         self.store = store
@@ -131,6 +141,11 @@ class ServiceRegistry:
         """Return a check with its full output, or None if it is unknown."""
         local = self._inventory.checks.get(id)
         return None if local is None else local.check
+
+    def reason(self, check: Check) -> str:
+        """Return why a check is failing, or an empty string if it no longer has the status of this copy."""
+        local = self._inventory.checks.get(check.id)
+        return local.reason if local is not None and local.check.status is check.status else ""
 
     # --- registering ----------------------------------------------------------------------------
 
@@ -239,7 +254,7 @@ class ServiceRegistry:
         if not self.permits(Edit(), {local.check.service_id}):
             return
         local.last_output = clip_text(output, local.definition.output_size)
-        self._set_state(local, status, local.last_output)
+        self._set_state(local, CheckResult(status, local.last_output, REPORTED_REASON))
         self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
         await self._states.save(check_id, local.definition.ttl_s, status, local.last_output)
 
@@ -377,6 +392,8 @@ class ServiceRegistry:
         local = LocalCheck(check, definition, last_output=last_output)
         if before is not None and definition is not None and not self._invalidates_result(definition):
             local.has_result = before.has_result
+            local.reason = before.reason
+            local.recorded_reasons = before.recorded_reasons
         self._inventory.put_check(local)
         if definition is not None:
             self._schedule(definition, None if before is None else before.definition)
@@ -432,33 +449,43 @@ class ServiceRegistry:
         return {id: local.check.status for id, local in self._inventory.checks.items()}
 
     def _handle_result(self, id: str, result: CheckResult) -> None:
-        self._set_state(self._inventory.checks[id], result.status, result.output)
+        self._set_state(self._inventory.checks[id], result)
         self._states.record(id, result.status, result.output)
 
     async def _expire_ttls(self) -> None:
         while True:
             local = self._inventory.checks[await self._ttls.next_due()]
-            output = f"TTL expired (last output before timeout follows): {local.last_output}"
-            self._set_state(local, CheckStatus.CRITICAL, output if local.last_output else "TTL expired")
+            self._set_state(local, _expired(local))
             self._supervisor.call(self._states.expire, local.check.id)
 
-    def _set_state(self, local: LocalCheck, status: CheckStatus, output: str) -> None:
+    def _set_state(self, local: LocalCheck, result: CheckResult) -> None:
         """Apply a result: a run, a report or the expiry of a TTL."""
+        status = result.status
         if status is not CheckStatus.CRITICAL:
             local.critical_since = None
         elif local.critical_since is None:
             local.critical_since = trio.current_time()
         is_first_result = not local.has_result
         local.has_result = True
-        check = local.check
-        if (check.status, check.output) == (status, output):
+        local.reason = "" if status is CheckStatus.PASSING else result.reason
+        before = local.check
+        if (before.status, before.output) != (status, result.output):
+            local.check = replace(before, status=status, output=result.output)
+            self.result_count += 1
+            self._publisher.put_check(local.check, is_first_result=is_first_result)
+        if status is not before.status:
+            local.recorded_reasons = (local.reason,)
+            _log_status(local.check, local.reason)
+        elif status is not CheckStatus.PASSING:
+            self._record_reason_if_new(local)
+
+    def _record_reason_if_new(self, local: LocalCheck) -> None:
+        """Record a failure that changes no status, such as the first one of a check that began as critical."""
+        if local.reason in local.recorded_reasons or len(local.recorded_reasons) >= REASONS_MAX:
             return
-        local.check = replace(check, status=status, output=output)
-        self.result_count += 1
-        self._publisher.put_check(local.check, is_first_result=is_first_result)
-        if status is not check.status:
-            level = logging.WARNING if status is CheckStatus.CRITICAL else logging.INFO
-            log_event(_log, level, f"check-{status.value}", name=check.name, id=check.id, service=check.service_id)
+        local.recorded_reasons += (local.reason,)
+        _log_status(local.check, local.reason)
+        self._supervisor.call(self._on_new_reason, local.check, local.reason)
 
     async def _reap(self) -> None:
         """Deregister services whose checks have been critical for longer than they allow."""
@@ -475,11 +502,30 @@ class ServiceRegistry:
             return
         name = ascii(local.check.service_id)
         duration = format_duration(round(local.critical_s) * SECOND)
+        why = f": {local.reason!a}" if local.reason else ""
         try:
-            if await self._apply(self._inventory.plan_reaping(local.check.service_id)):
-                _log.info("deregistered service %s: check %s critical for %s", name, ascii(check_id), duration)
+            if await self._apply(self._inventory.plan_reaping(local.check.service_id, local.reason)):
+                _log.info("deregistered service %s: check %s critical for %s%s", name, ascii(check_id), duration, why)
         except StoreError as error:
             _log.warning("service %s cannot be deregistered: %s", name, error)
+
+
+def _expired(local: LocalCheck) -> CheckResult:
+    """Return the result of a TTL check whose application did not report in time."""
+    assert local.definition is not None
+    output = "TTL expired"
+    if local.last_output:
+        output += f" (last output before timeout follows): {local.last_output}"
+    ttl = format_duration(round(local.definition.ttl_s * SECOND))
+    return CheckResult(CheckStatus.CRITICAL, output, f"TTL of {ttl} expired")
+
+
+def _log_status(check: Check, reason: str) -> None:
+    level = logging.WARNING if check.status is CheckStatus.CRITICAL else logging.INFO
+    fields = {"name": check.name, "id": check.id, "service": check.service_id}
+    if reason:
+        fields["reason"] = reason
+    log_event(_log, level, f"check-{check.status.value}", **fields)
 
 
 def _published_keys(edit: Edit) -> Iterator[bytes]:

@@ -52,6 +52,8 @@ class Edit:
     """The id of the token that the new entries were registered with, or `CONFIGURED`; empty: without --acl."""
     is_reaping: bool = False
     """Whether the node removes the services by itself, because a check stayed critical."""
+    reaping_reason: str = ""
+    """Why that check was critical, for the history. It is not stored with the services."""
 
     def __bool__(self) -> bool:
         return bool(self.services or self.checks or self.states or self.maintenance)

@@ -75,5 +75,6 @@ def mirror(definition: CheckDefinition, checks: Sequence[Check] | None) -> Check
     for status in (CheckStatus.CRITICAL, CheckStatus.WARNING):
         for check in counted:
             if check.status is status:
-                return CheckResult(status, f'Aliased check "{check.name}" failing: {check.output}')
+                output = f'Aliased check "{check.name}" failing: {check.output}'
+                return CheckResult(status, output, f'aliased check "{check.name}" is {status.value}')
     return CheckResult(CheckStatus.PASSING, "All checks passing." if counted else "No checks found.")

@@ -18,10 +18,10 @@ async def test_only_an_unrequested_deregistration_has_a_reason(cluster):
     await n2.node.deregister("retired")
     await n3.node.leave(on_error=True)
     await trio.sleep(3)
-    for machine in (n1, n2):
+    for machine, detail in ((n1, ""), (n2, ": TTL of 5s expired")):
         entries = (await machine.http("/v1/cluster/journal?kind=service")).json()["entries"]
         reasons = {one["name"]: one.get("reason") for one in entries if one["event"] == "service-deregister"}
-        assert reasons["Reaped"] == "its check stayed critical"
+        assert reasons["Reaped"] == f"its check stayed critical{detail}"
         assert reasons["abandoned"] == "its program ended with an error"
         assert reasons["retired"] is None
 
