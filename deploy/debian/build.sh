@@ -49,6 +49,7 @@ sed -e 's|^DynamicUser=yes|User=shoal|' -e 's|/opt/shoal/bin/shoal|/usr/bin/shoa
 install -m 644 deploy/shoal.socket deploy/shoal-resolved.service "$root/usr/lib/systemd/system"
 # postinst copies the sample to /etc/shoal. As a conffile, it would make dpkg offer to replace the host's settings.
 install -D -m 644 "$here/shoal.toml" "$root/usr/share/shoal/shoal.toml"
+install -m 644 deploy/programs.conf "$root/usr/share/shoal"
 install -m 755 "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN"
 install -m 644 "$here/lintian-overrides" "$root/usr/share/lintian/overrides/shoal"
 install -m 644 "$here/copyright" "$doc/copyright"

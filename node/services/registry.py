@@ -99,6 +99,8 @@ class ServiceRegistry:
         """Raises InvalidRequest if one of the keys holds a raw value."""
         self.permits: Callable[[Edit, set[str]], bool] = lambda _edit, _service_ids: True
         """Given the services that a caller's edit affects, returns False to ignore the edit, or raises to reject it."""
+        self.on_check_defined: Callable[[Check], None] = lambda _: None
+        """Called for each check that a registration or a reload adds or changes."""
         self._on_edit = on_edit
         """Called for each change, once it is stored."""
         self._on_new_reason = on_new_reason
@@ -348,6 +350,7 @@ class ServiceRegistry:
         if local is not None:
             check = replace(check, status=local.check.status, output=local.check.output)
         self.add_check(check, definition)
+        self.on_check_defined(check)
 
     def _drop_service(self, id: str, *, is_logged: bool) -> None:
         service = self._inventory.drop_service(id)

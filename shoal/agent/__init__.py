@@ -2,7 +2,7 @@
 
 Reading order: `run` (the life of the process; it builds the facade and attaches the listeners), `http` (the HTTP
 listeners, with `tls` and `offering`), `reload`, and `dry_run` (validation without starting). `handlers` runs scripts
-and webhooks.
+and webhooks, and `sandbox` warns if systemd hides the host from scripts.
 """
 
 from shoal.agent.run import run_agent

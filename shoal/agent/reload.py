@@ -33,6 +33,8 @@ class Reloader:
         """Set by the listener that serves TLS."""
         self.prepare_handlers: Callable[[Config], Callable[[], list[str]]] = lambda _: list
         """Like `prepare_tls`, for event handlers. The function that it returns lists the changes."""
+        self.on_applied: Callable[[Config], None] = lambda _: None
+        """Called after each reload with the configuration in effect, which lacks the changes that need a restart."""
         self._node = node
         self._started = config
         self._applied = config
@@ -112,6 +114,7 @@ class Reloader:
                 node.authority = key.authority
         changes = (*self._describe_settings(fresh), *services, *handlers, *key.lines)
         self._applied = fresh
+        self.on_applied(node.config)
         return changes
 
     def _settings_applied(self, fresh: Config) -> list[Setting]:

@@ -118,6 +118,10 @@ class Hosts:
         self.type(address, "dpkg-deb --fsys-tarfile environment.deb | tar -x -C / ./usr/lib/shoal")
         install_without_package(self[address], "/usr/lib/shoal/bin/shoal", manual)
 
+    def follow_in_clone(self, address: str, manual: Manual, heading: str) -> str:
+        """Like `follow`, for commands that run in a clone of the repository."""
+        return self.type(address, "cd /opt/shoal/source\n", *manual.blocks(DEPLOY, heading))
+
     def form_cluster(self, manual: Manual) -> None:
         """Run `shoal init --tls` on the first host, and join the others by token."""
         for heading in ("Create the cluster", "Start the hosts"):
@@ -230,10 +234,10 @@ def outside_name_server(site: Site) -> Iterator[list[bytes]]:
 
 
 @contextmanager
-def running_hosts(directory: Path, systemd: Sequence[Path]) -> Iterator[Hosts]:
+def running_hosts(directory: Path, systemd: Sequence[Path], addresses: Sequence[str] = ADDRESSES) -> Iterator[Hosts]:
     """Boot the hosts with these packages of the distribution, and without Shoal."""
     with running_site(directory) as site, outside_name_server(site) as queries:
         hosts = Hosts(site, queries)
-        for address in ADDRESSES:
+        for address in addresses:
             hosts.boot(address, systemd)
         yield hosts

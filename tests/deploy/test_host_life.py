@@ -1,6 +1,6 @@
 """A host's whole life by the manual's own commands, with the socket, systemd-resolved, ACLs and TLS all on.
 
-Each test has three machines with systemd. A client on each resolves a service throughout, and none of its lookups may
+Most tests have three machines with systemd. A client on each resolves a service throughout, and none of its lookups may
 fail unless its own agent is meant to be down.
 """
 
@@ -13,6 +13,7 @@ import pytest
 
 from shoal.benchmarks.release import commit_of
 from shoal.simulations.processes.agent_process import ExpectationFailed
+from tests.deploy import programs
 from tests.deploy.hosts import ADDRESSES, DEPLOY, DNS, N1, N2, N3, PRODUCTION, TIMEOUT_S, running_hosts
 from tests.deploy.machine import running_machine, why_no_machine
 from tests.deploy.manual import Manual
@@ -27,6 +28,7 @@ WITHOUT_CA = ("0.2.0", "0.3.0")
 CONFIG = "/etc/shoal/shoal.toml"
 GLOBAL_SERVER = "/etc/systemd/resolved.conf.d/shoal.conf"
 """Where the manual of 0.3.0 puts its recipe for systemd-resolved."""
+DROP_IN_ON, DROP_IN_OFF = "Let the agent run programs", "Restore the sandbox"
 CRASH_COUNT = 11
 REJOIN_S = 3.0
 """A node that is going to rejoin has done so this long after its start."""
@@ -82,6 +84,13 @@ def hosts(systemd, tmp_path):
         yield hosts
 
 
+@pytest.fixture
+def host(systemd, tmp_path):
+    """Like `hosts`, with only the first one."""
+    with running_hosts(tmp_path, systemd, [N1]) as hosts:
+        yield hosts
+
+
 def test_packaged_hosts_from_installation_to_purge(package, hosts):
     for address in ADDRESSES:
         hosts.install(address, package, MANUAL)
@@ -98,12 +107,15 @@ def test_packaged_hosts_from_installation_to_purge(package, hosts):
     recover_from_a_typo(hosts, N3)
     outlast_a_crash_loop(hosts, N3)
     restore(hosts, N2)
+    hosts.follow(N3, MANUAL, DROP_IN_ON)  # and it stays on until the purge
     reinstall(hosts, N3, package)
+    programs.check_unrestricted(hosts, N3)
     assert hosts.ids() == ids
     check_options(hosts)
 
     leave(hosts, N3)
     purge(hosts, N3)
+    hosts.type(N3, "test ! -e /etc/systemd/system/shoal.service.d")
     hosts.check_clients(N1, N2)
 
 
@@ -126,6 +138,25 @@ def test_hosts_without_the_package_restore_and_leave(package, hosts):
     hosts.wait_for_instances()
     assert hosts.ids() == ids
     hosts.check_clients(*ADDRESSES)
+
+
+@pytest.mark.parametrize("is_packaged", [True, False], ids=["package", "dynamic user"])
+def test_drop_in_shows_the_host_to_programs_and_keeps_the_identity(is_packaged, package, host):
+    install = host.install if is_packaged else host.install_without_package
+    install(N1, package, MANUAL)
+    start_with_programs(host)
+    ids = host.ids()
+    check_programs(host, is_sandboxed=True)
+
+    if is_packaged:
+        host.follow(N1, MANUAL, DROP_IN_ON)
+    else:
+        host.follow_in_clone(N1, MANUAL, "The drop-in without the package")
+    check_programs(host, is_sandboxed=False)
+
+    host.follow(N1, MANUAL, DROP_IN_OFF)
+    check_programs(host, is_sandboxed=True)
+    assert host.ids() == ids
 
 
 @pytest.mark.parametrize("version", [version for version in RELEASES if version not in WITHOUT_CA])
@@ -220,6 +251,28 @@ def set_up_released_cluster(hosts, package, manual, has_socket):
             hosts.follow(address, manual, "Restarts without downtime")
     hosts.register_service(MANUAL)
     hosts.start_clients()
+
+
+def start_with_programs(host):
+    """Start a cluster of one with TLS, ACLs and the socket, on a host with faults for script checks to find."""
+    host.type(N1, programs.PREPARE_HOST, "shoal init --tls /etc/shoal\n", "mkdir /etc/shoal/conf.d")
+    host.write(N1, "/etc/shoal/environment", "SHOAL_CONFIG_DIR=/etc/shoal/conf.d\n")
+    host.write(N1, "/etc/shoal/conf.d/programs.toml", programs.SETTINGS)
+    host.follow(N1, MANUAL, "Restarts without downtime")
+
+
+def check_programs(host, *, is_sandboxed):
+    """Check what each kind of program sees, and whether the agent warns. The checks arrive by a reload."""
+    run = host.unit(N1, "shoal", "InvocationID")
+    host.write(N1, "/etc/shoal/conf.d/checks.toml", programs.check_tables(run))
+    host.type(N1, "systemctl reload shoal")
+    assert programs.wait_for_results(host, run) == (programs.OPPOSITE if is_sandboxed else programs.TRUTH)
+    assert ("serving" if is_sandboxed else "draining") in host.type(N1, "shoal query drain")
+    assert (host[N1].run("test", "-e", f"/var/tmp/seeded-{run}").returncode != 0) == is_sandboxed
+    assert len(programs.sandbox_warnings(host)) == int(is_sandboxed)
+    assert host.unit(N1, "shoal.socket") == "active"
+    if not is_sandboxed:
+        programs.check_unrestricted(host, N1)
 
 
 def move_to_port_53(hosts, address):

@@ -142,6 +142,13 @@ def test_unit_retries_unless_no_restart_can_help() -> None:
     assert "|".join(final_codes) in settings["ExecStopPost"]
 
 
+def test_drop_in_resets_every_setting_of_the_sandbox() -> None:
+    """The sandbox is the end of the service's section. The unit already has the default of AmbientCapabilities=."""
+    sandbox = set(re.findall(r"^(\w+)=", UNIT[UNIT.index("\nUMask=") : UNIT.index("[Install]")], re.MULTILINE))
+    reset = set(re.findall(r"^(\w+)=", (DEPLOY / "programs.conf").read_text(), re.MULTILINE))
+    assert reset == sandbox - {"AmbientCapabilities"} | {"DynamicUser", "User"}
+
+
 def test_unit_reloads_with_the_shell_alone() -> None:
     """The unit's reload sends SIGHUP without any program but /bin/sh, which every system has."""
     (line,) = re.findall(r"^ExecReload=(.*)", UNIT, re.MULTILINE)
