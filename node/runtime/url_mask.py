@@ -76,7 +76,7 @@ class UrlSecrets:
 
     def mask_end(self, data: bytes, size: int) -> str:
         """Like `mask`, for the last `size` bytes. A secret that this cuts is found if `size_max` bytes precede them."""
-        shown = []
+        shown: list[str] = []
         position = max(0, len(data) - size)
         for start, end in sorted(self._find(data)):
             if end <= position:

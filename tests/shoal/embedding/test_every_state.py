@@ -19,6 +19,7 @@ import trio
 import shoal
 from shoal import aio, blocking
 from shoal.node.runtime.host import running_on
+from shoal.node.transport.http.tls import SYSTEM_TLS
 from shoal.protocol.address import Address
 from shoal.simulations.operations import simulate
 from shoal.simulations.operations.host import VirtualHost
@@ -95,6 +96,7 @@ NODE_CALLS = SHARED_CALLS | {
     "services.register_service": lambda one, _: one.services.register_service(SERVICE),
     "snapshots": lambda one, _: one.snapshots(),
     "unix_time": lambda one, _: one.unix_time(0.0),
+    "use_check_tls": lambda one, _: one.use_check_tls(SYSTEM_TLS),
     "wait_ended": lambda one, _: one.wait_ended(),
     "wait_members_changed": lambda one, _: one.wait_members_changed(),
 }
@@ -102,7 +104,7 @@ CALLED_BY_OPEN_NODE = {"run_components", "run_seeds", "start_catalog_sync", "sta
 
 READS = {
     "changes", "choose_seeds", "follow_log_level", "inherit", "instances", "is_live", "member", "members", "messages",
-    "resolve", "search_journal", "services", "subscribe", "tags", "unix_time",
+    "resolve", "search_journal", "services", "subscribe", "tags", "unix_time", "use_check_tls",
 }  # fmt: skip
 """These keep working on a Trio node that has closed."""
 CLOSERS = {"close", "end", "raise_end", "wait_ended"}
