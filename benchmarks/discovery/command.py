@@ -14,9 +14,10 @@ import click
 
 from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.compare.network import why_no_switch
+from shoal.benchmarks.discovery import output
 from shoal.benchmarks.discovery.agents import open_shoal, running_consul
 from shoal.benchmarks.discovery.changes import Samples, Sizes, measure_changes
-from shoal.benchmarks.discovery.external import SCALE, TINY_SCALE, measure_external
+from shoal.benchmarks.discovery.external import SCALE, TINY_SCALE, Scale, measure_external
 from shoal.benchmarks.discovery.failover import SCHEDULE, TINY_SCHEDULE, measure_failover
 from shoal.benchmarks.discovery.hosts import running_hosts
 from shoal.benchmarks.discovery.load import Catalog, fill, measure_newcomer, measure_restart
@@ -35,9 +36,9 @@ from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.processes.private_network import why_no_network
 
 RELEASE = "0.3.0"
-PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "propagation", "failover", "calls")
+PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "output", "propagation", "failover", "calls")
 WITH_CONSUL = {"propagation", "failover"}
-ON_SWITCH = {*WITH_CONSUL, "calls"}
+ON_SWITCH = {*WITH_CONSUL, "output", "calls"}
 """The parts in which each agent has its own network."""
 PREVIOUS_RELEASE = "0.8.0"
 RECENT_RELEASES = (PREVIOUS_RELEASE, "0.7.0", "0.6.0", "0.5.0", "0.4.0")
@@ -160,6 +161,9 @@ def command(
     `external` measures idle agents and newcomers with 0 and 999 external entries, in alternating rounds with 0.8.0. It
     needs root, and takes half an hour. With `--only external`, --agents sets its size and selects no other part.
 
+    `output` measures 20 idle agents with ten HTTP checks each, whose pages have a timestamp, beside 0.8.0. It needs
+    root, and takes about four minutes.
+
     `calls` sends requests through `shoal.httpx` during a rolling restart, a kill, restarts of agents and a power cut.
     With `--only calls`, --agents and --loss apply to those. It then calls a slow route and a hung server, beside a
     random choice and 0.8.0. It needs root, httpx, FastAPI and uvicorn, and takes four minutes.
@@ -183,9 +187,7 @@ def command(
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as name:
             directory = Path(name)
             figures += _measure_catalogs(directory, parts, is_alone=is_alone, is_tiny=is_tiny)
-            if "external" in parts:
-                trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
-                figures += measure_external(directory, trees, PREVIOUS_RELEASE, scale)
+            figures += _measure_idle_costs(directory, parts, scale, is_alone=is_alone, is_tiny=is_tiny)
             if "propagation" in parts:
                 samples, failures = _measure_products(directory, products, agents, plan)
                 figures += _summarize(samples, PROPAGATION_ROWS, "consul")
@@ -338,6 +340,17 @@ def _measure_reads(directory: Path, trees: Mapping[str, Path], *, is_tiny: bool)
         for name, own in measured.items():
             samples[name] |= {f"{count} instances {key}": values for key, values in own.items()}
     return samples
+
+
+def _measure_idle_costs(
+    directory: Path, parts: set[str], external_scale: Scale, *, is_alone: bool, is_tiny: bool
+) -> Iterator[Figure]:
+    if "external" in parts:
+        trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+        yield from measure_external(directory, trees, PREVIOUS_RELEASE, external_scale)
+    if "output" in parts:
+        trees = _unpack_trees(() if is_alone else (output.RELEASE,), directory)
+        yield from output.measure_output(directory, trees, output.TINY_SCALE if is_tiny else output.SCALE)
 
 
 def _measure_calls(

@@ -3,7 +3,7 @@
 import pytest
 
 from shoal.benchmarks.compare.network import why_no_switch
-from shoal.benchmarks.discovery import balancing, calls
+from shoal.benchmarks.discovery import balancing, calls, output
 from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS, TINY_CATALOG
 from shoal.benchmarks.discovery.reads import INTERFACES, measure_reads
 from shoal.benchmarks.release import trees_with_release
@@ -40,6 +40,15 @@ def test_reads_cover_every_interface_of_both_trees(tmp_path):
     samples = measure_reads(tmp_path / "reads", trees, TINY_CATALOG, 1)
     expected = {f"{interface} {kind}" for interface in INTERFACES for kind in ("first", "again")}
     assert {name: set(own) for name, own in samples.items()} == dict.fromkeys(trees, expected)
+
+
+def test_output_compares_cpu_and_traffic_with_the_release(tmp_path):
+    if reason := why_no_switch():
+        pytest.skip(reason)
+    trees = trees_with_release(output.RELEASE, tmp_path)
+    figures = {one.name: one.median for one in output.measure_output(tmp_path, trees, output.TINY_SCALE)}
+    assert set(figures) == {f"{name}: {key}" for name in (*trees, "ratio") for key, _ in output.ROWS}
+    assert all(value > 0 for value in figures.values())
 
 
 def test_calls_cover_every_stage(tmp_path):
