@@ -29,7 +29,9 @@ def output(fixture):
     ("interval_s", "status", "expected_s"),
     [(300, PASSING, 300), (60, PASSING, 60), (0, PASSING, 10), (300, WARNING, 10), (300, CRITICAL, 10)],
 )
-async def test_the_newest_output_is_published_after_the_interval(autojump_clock, fixture, interval_s, status, expected_s):
+async def test_the_newest_output_is_published_after_the_interval(
+    autojump_clock, fixture, interval_s, status, expected_s
+):
     fixture.check_update_interval = interval_s
     registry = await fixture.start()
     await registry.register_check(ttl("c", DAY_S, status=WARNING if status is CRITICAL else CRITICAL))
