@@ -13,6 +13,12 @@ if TYPE_CHECKING:
     from psutil import Process
 
 
+def kill_group(pid: int) -> None:
+    """Kill a process group, as far as this user may."""
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(pid, signal.SIGKILL)
+
+
 class ProcessTree:
     """The processes that a program had when it was killed."""
 
@@ -27,8 +33,7 @@ class ProcessTree:
         with suppress(psutil.Error, OSError):
             leader = psutil.Process(pid)
             self._processes = [leader, *leader.children(recursive=True)]
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(pid, signal.SIGKILL)
+        kill_group(pid)
         for process in self._processes:
             with suppress(psutil.Error, OSError):
                 process.kill()

@@ -1,4 +1,4 @@
-"""Runs the program of a check, a handler or a seed in its own process group. A timeout kills all of its processes."""
+"""Runs the program of a check, a handler or a seed in its own process group, which is killed on timeout."""
 
 import os
 import select
@@ -9,7 +9,7 @@ from typing import NamedTuple, cast
 
 import trio
 
-from shoal.node.process.process_tree import ProcessTree
+from shoal.node.process.process_tree import ProcessTree, kill_group
 
 NICENESS = 10
 """A machine that is busy with checks or a cloud's CLI must not look failed to other members."""
@@ -29,6 +29,8 @@ class Policy(NamedTuple):
     """Whether output after the run is discarded. Otherwise it raises SIGPIPE in the writer."""
     survives_cancel: bool = False
     """Whether only a timeout kills the program."""
+    spares_detached: bool = False
+    """Whether descendants that have left the process group, such as daemons, survive when the program is killed."""
 
 
 BACKGROUND = Policy()
@@ -81,7 +83,7 @@ async def run_program(
                 trio.lowlevel.spawn_system_task(process.wait)
             else:
                 with trio.CancelScope(shield=True):
-                    await _kill(process, killed or ProcessTree())
+                    await _kill(process, None if policy.spares_detached else killed or ProcessTree())
         with trio.CancelScope(shield=True):
             if policy.keeps_output_open:
                 await _discard_output(cast(trio.lowlevel.FdStream, process.stdout).fileno())
@@ -89,12 +91,15 @@ async def run_program(
                 await pipe.aclose()
 
 
-async def _kill(process: trio.Process, tree: ProcessTree) -> None:
-    # Finding the descendants reads the whole process table. The limiter keeps that from waiting for Trio's pool.
-    try:
-        await trio.to_thread.run_sync(tree.kill, process.pid, limiter=trio.CapacityLimiter(1))
-    except RuntimeError:  # no thread can be started, perhaps because of this very program
-        tree.kill(process.pid)
+async def _kill(process: trio.Process, tree: ProcessTree | None) -> None:
+    if tree is None:
+        kill_group(process.pid)
+    else:
+        # Finding the descendants reads the whole process table. The limiter keeps that from waiting for Trio's pool.
+        try:
+            await trio.to_thread.run_sync(tree.kill, process.pid, limiter=trio.CapacityLimiter(1))
+        except RuntimeError:  # no thread can be started, perhaps because of this very program
+            tree.kill(process.pid)
     with trio.move_on_after(REAP_MAX_S):
         await process.wait()
 

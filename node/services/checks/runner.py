@@ -2,7 +2,7 @@
 
 A check first runs after a random fraction of its interval, so checks that were registered together do not stay in
 lockstep. Each later run starts one interval after the previous one ended. Network checks and programs have separate
-queues, so hung programs cannot delay the other checks. In each, the checks whose last run was slow get only a share of
+queues, so hung programs cannot delay the other checks. In each, the checks that were slow to fail get only a share of
 the slots, so that a silent host or name server leaves room for the rest. An alias has a single run that lasts until it
 is stopped.
 
@@ -33,7 +33,7 @@ NETWORK_RUNS_MAX = 128
 PROGRAM_RUNS_MAX = 32
 SLOW_RUN_S = 1.0
 SLOW_SHARE = 0.75
-"""The share of the slots for the checks whose last run took `SLOW_RUN_S` or longer."""
+"""The share of the slots for the checks whose last run failed after `SLOW_RUN_S` or longer."""
 
 Perform = Callable[[CheckDefinition], Awaitable[CheckResult]]
 
@@ -201,7 +201,8 @@ class CheckRunner:
             slots.release()
         if not job.scope.cancel_called:
             queues = self._queues_of(job.definition)
-            job.queue = queues.slow if trio.current_time() - began_at >= SLOW_RUN_S else queues.prompt
+            has_hung = result.status is CheckStatus.CRITICAL and trio.current_time() - began_at >= SLOW_RUN_S
+            job.queue = queues.slow if has_hung else queues.prompt
             job.scope = trio.CancelScope()
             fraction = self._rng.random() if job.is_startup_run else 1.0
             job.is_startup_run = False

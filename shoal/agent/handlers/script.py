@@ -31,7 +31,7 @@ from shoal.protocol.error import InvalidRequest
 OUTPUT_SIZE_MAX = 65_536
 """The largest response to a query. Of longer output, the end is kept."""
 LOGGED_SIZE_MAX = 512
-TRIAL = Policy(is_nice=False, keeps_output_open=True)
+TRIAL = Policy(is_nice=False, keeps_output_open=True, spares_detached=True)
 IN_AGENT = TRIAL._replace(survives_cancel=True)
 """As in Serf. Killing a script at a stop would leave its event half handled, and running it again would repeat it."""
 

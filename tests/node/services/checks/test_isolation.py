@@ -10,6 +10,7 @@ import psutil
 import pytest
 import trio
 
+from shoal.agent.handlers.script import IN_AGENT
 from shoal.node.process.program import run_program
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import CheckRunner
@@ -122,11 +123,11 @@ async def test_resolver_of_an_embedding_program_is_kept(name_server):
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "count"), [({"tcp": "x:1"}, 300), ({"args": ("x",)}, 100)])
 async def test_hung_checks_do_not_delay_the_others(autojump_clock, nursery, kind, count):
-    reported_at = {"old": [], "new": []}
+    reported_at = {"old": [], "new": [], "slow": []}
 
     async def perform(check):
-        await trio.sleep(0.01 if check.id in reported_at else 10)
-        return CheckResult(CheckStatus.PASSING, "")
+        await trio.sleep({"old": 0.01, "new": 0.01, "slow": 1.2}.get(check.id, 10))
+        return CheckResult(CheckStatus.PASSING if check.id in reported_at else CheckStatus.CRITICAL, "")
 
     def report(id, _):
         reported_at.get(id, []).append(trio.current_time())
@@ -134,13 +135,16 @@ async def test_hung_checks_do_not_delay_the_others(autojump_clock, nursery, kind
     runner = CheckRunner(report, Random(1), perform)
     nursery.start_soon(runner.run)
     runner.start(definition("old", interval_s=1.0, **kind))
+    runner.start(definition("slow", interval_s=1.0, **kind))
     for number in range(count):
         runner.start(definition(f"hung{number}", interval_s=1.0, **kind))
     await trio.sleep(120)  # until each has had its first run
     reported_at["old"].clear()
+    reported_at["slow"].clear()
     runner.start(definition("new", interval_s=1.0, **kind))
     await trio.sleep(30)
-    assert [len(times) >= 29 for times in reported_at.values()] == [True, True]
+    assert min(len(reported_at["old"]), len(reported_at["new"])) >= 29
+    assert len(reported_at["slow"]) >= 13, "a passing check is not a hung one, however long it takes"
 
 
 def is_running(pid):
@@ -174,6 +178,16 @@ async def test_cancellation_kills_a_client_in_another_session(tmp_path):
         await until(lambda: pids_in(tmp_path / "pids"), WAIT_S)
         nursery.cancel_scope.cancel()
     await until(lambda: not any(map(is_running, pids_in(tmp_path / "pids"))), WAIT_S)
+
+
+@pytest.mark.slow
+async def test_timeout_of_a_handler_spares_a_daemon_that_it_detached(tmp_path):
+    args = escaping_client(tmp_path / "pids")
+    assert await run_program(args, 1.0, lambda _: trio.sleep_forever(), policy=IN_AGENT) is None
+    [pid] = pids_in(tmp_path / "pids")
+    await trio.sleep(0.2)
+    assert is_running(pid)
+    os.kill(pid, 9)
 
 
 @pytest.mark.slow
