@@ -30,7 +30,7 @@ _SEVERAL_TAGS = re.compile(r"[\w.-]*+(?:[,; ] ?\w[\w.-]*+=[\w.-]++)++")
 """A value such as `web,zone=a`, which may be meant as the rest of a list of tags."""
 _COMMENT = re.compile(r"\s#\s")
 _CONTROL = re.compile(r"[\x00-\x1f]")
-_QUOTED_URL = re.compile(r"""(?<=:)//(?:[^'"]|['"](?![,:\]})]|$))*""")
+_QUOTED_URL = re.compile(r"""(?:(?<=:)//|(?<=http:)/|(?<=https:)/)(?:[^'"]|['"](?![,:\]})]|$))*""")
 """A URL in a `repr`, from its slashes to the quote that ends the string."""
 
 

@@ -47,7 +47,8 @@ class _Parts(NamedTuple):
 def mask_url(text: str, *, hide_path: bool = False) -> str:
     """Return a URL as it may be shown. With `hide_path`, only its scheme and host remain."""
     scheme, userinfo, host, path, query = _split(text)
-    if userinfo and not host:
+    # After a slash, an at sign may as well be in the path, and the supposed host a part of the secret.
+    if userinfo and (not host or (hide_path and "/" in userinfo)):
         return scheme + MASK
     if hide_path:
         has_more = path.strip("/") or query[1:]
@@ -163,7 +164,10 @@ def _spell(secret: str) -> set[str]:
     """Return the ways in which a server may quote a secret."""
     spellings = set()
     for plain in (secret, unquote(secret)):
-        spellings |= {plain, quote(_encode(plain), safe=""), escape(plain), plain.replace("/", "\\/")}
+        in_url = quote(_encode(plain), safe="")
+        in_lowercase_url = re.sub("%..", lambda code: code[0].lower(), in_url)
+        spellings |= {plain, in_url, in_lowercase_url, escape(plain), plain.replace("/", "\\/")}
+        spellings |= {plain.replace("&", "\\u0026"), plain.replace("+", "\\u002B")}  # JSON from Go and .NET
     return spellings
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.node.config.text import quote_value
 from shoal.node.runtime.url_mask import UrlSecrets, mask_url
 
 
@@ -74,3 +75,16 @@ def test_quoted_secrets_are_masked(url, text, shown):
 
 def test_cut_leaves_no_part_of_a_secret():
     assert UrlSecrets("http://h/?token=s3cret").mask_end(b"bad s3cret here", 8) == "*** here"
+
+
+def test_at_sign_in_a_hidden_path_reveals_none_of_it():
+    assert mask_url("http://relay:8080/hooks/ops@KEY", hide_path=True) == "http://***"
+
+
+@pytest.mark.parametrize("echo", ["abcd%2befgh%2fijkl", "abcd\\u002Befgh/ijkl"])
+def test_token_is_found_in_other_escapes(echo):
+    assert UrlSecrets("http://h/?token=abcd%2Befgh%2Fijkl").mask(echo) == "***"
+
+
+def test_error_hides_a_url_that_lacks_a_slash():
+    assert "KEY" not in quote_value(["https:/hooks.example/T0/KEY"])
