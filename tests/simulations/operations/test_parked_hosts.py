@@ -389,7 +389,7 @@ async def test_newcomer_that_joined_with_an_older_release_is_no_witness(cluster,
     await newcomer.stop()
     take = ClockReading.take
     with monkeypatch.context() as patch:
-        patch.setattr(ClockReading, "take", lambda at, _: msgspec.structs.replace(take(at), gaps=None))
+        patch.setattr(ClockReading, "take", lambda at, *_: msgspec.structs.replace(take(at), gaps=None))
         await newcomer.start()
         await newcomer.stop()
     await newcomer.start()
