@@ -84,7 +84,8 @@ class ListGuard:
 
         was_failing = self.is_failing
         self.is_failing = now < max(self._grace_until, self._load_until)
-        if was_failing and not self.is_failing and is_alone and self._grace_until > -inf:
+        has_outlasted_grace = is_alone and -inf < self._grace_until <= now
+        if was_failing and not self.is_failing and has_outlasted_grace:
             _log.warning("this node is still alone after isolation_grace, so it serves lists of services again")
 
     def _knows_why_alone(self, view: View) -> bool:
@@ -114,7 +115,7 @@ class ListGuard:
         peers = self._peers
         if view is View.WAITING:
             self._load_until = inf
-        elif self._load_until == -inf:
+        elif self._load_until == -inf:  # the start is over, and later waits for a member fail no list
             return
         elif self._membership.facts.is_full or not any(map(self._membership.is_live, peers.ids(AWAITED))):
             self._load_until = -inf

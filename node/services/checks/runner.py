@@ -32,6 +32,7 @@ NETWORK_RUNS_MAX = 128
 """Each run holds a socket, for 10 s by default if its host is silent."""
 PROGRAM_RUNS_MAX = 32
 SLOW_RUN_S = 1.0
+"""A refused connection or an error page takes far less, so a failure after this long suggests a hang."""
 SLOW_SHARE = 0.75
 """The share of the slots for the checks whose last run failed after `SLOW_RUN_S` or longer."""
 

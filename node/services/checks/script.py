@@ -27,7 +27,9 @@ _killed: dict[CheckDefinition, ProcessTree] = {}
 
 async def check_script(definition: CheckDefinition) -> CheckResult:
     """Run the program once: exit code 0 passing, 1 warning, else critical."""
-    if (pid := _killed.get(definition, ProcessTree()).survivor()) is not None:
+    earlier_run = _killed.get(definition)
+    pid = None if earlier_run is None else earlier_run.survivor()
+    if pid is not None:
         return critical(f"process {pid} of an earlier run has timed out, and cannot be killed")
     tail = Tail(definition.output_size)
     killed = ProcessTree()

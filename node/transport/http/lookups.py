@@ -6,7 +6,7 @@ run would soon fill it, and then even `localhost` could not be resolved.
 
 Here, each name has at most one lookup under way, which later callers share, and its thread is outside that pool.
 Nothing is cached. Trio's hook for a resolver applies to the whole run, so the lookups of an embedding program are
-passed through.
+passed through. The `Resolver` of seeds does not suit checks: once its few threads hang, every name waits for them.
 """
 
 import socket
