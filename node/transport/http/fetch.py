@@ -1,7 +1,7 @@
 """Requests a URL, over a new connection each time.
 
-Redirects are followed as Go's client follows them: up to ten, for any method, and without sending credentials to
-another host.
+Redirects are followed as Go's client follows them: for any method, and without sending credentials to another host.
+The limit is ten redirects, whereas Go's is ten requests.
 """
 
 import re
@@ -86,7 +86,7 @@ class Fetch:
         return "after a redirect: " + (summary.replace(name, MASK) if name else summary)
 
     async def _request(self, on_data: Callable[[bytes], None]) -> None:
-        for _ in range(REDIRECTS_MAX):
+        for _ in range(1 + REDIRECTS_MAX):
             await yield_if_busy()
             stream, request = await self._connect()
             async with stream:

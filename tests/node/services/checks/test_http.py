@@ -327,7 +327,17 @@ async def test_http_malformed_or_looping_redirect_is_critical(to: str, reason: s
         result = await _check(server)
     assert result.status is CheckStatus.CRITICAL
     assert reason in result.output
-    assert len(server.heads) == (10 if to == "/again" else 1)
+    assert len(server.heads) == (11 if to == "/again" else 1)
+
+
+@pytest.mark.parametrize(("count", "status"), [(10, CheckStatus.PASSING), (11, CheckStatus.CRITICAL)])
+async def test_http_follows_ten_redirects(count: int, status: CheckStatus) -> None:
+    async def answer(stream: trio.abc.Stream, head: bytes) -> None:
+        await _redirects("/again" if len(server.heads) < count else "/end")(stream, head)
+
+    async with serving(answer) as server:
+        result = await _check(server)
+    assert (result.status, len(server.heads)) == (status, 11)
 
 
 async def test_http_redirect_to_another_host_drops_the_token() -> None:
