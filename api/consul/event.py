@@ -4,6 +4,7 @@ The list's index is not a counter but a hash of the last event's ID. `consul wat
 event to find where it left off, and would run its handler on the whole list again if it found no match.
 """
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 from uuid import UUID
@@ -12,9 +13,12 @@ from shoal.api.consul.answers import ConsulEvent
 from shoal.api.consul.handlers import failed, json_response
 from shoal.api.consul.query_options import read_block_options, read_datacenter
 from shoal.api.consul.request import path_parameter
+from shoal.api.facade import Facade
 from shoal.api.facade.events import USER
 from shoal.api.facade.messaging import EVENT_PAYLOAD_SIZE_MAX, UserEvent
 from shoal.api.facade.tokens import Scope
+from shoal.api.http.auth import Access
+from shoal.api.http.cache import ResponseCache, entry_size, result_key
 from shoal.api.http.encoding import JsonList, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
@@ -35,6 +39,10 @@ REMOTE_EXEC: Final = "_rexec"
 
 class EventRoutes(Handlers):
     """The handlers for /v1/event."""
+
+    def __init__(self, facade: Facade, access: Access) -> None:
+        super().__init__(facade, access)
+        self._bodies: ResponseCache[bytes] = ResponseCache()
 
     @operation(Scope.EVENT_WRITE, *EVENT_FILTERS, DC, PRETTY, body=str, is_body_optional=True, answer=ConsulEvent)
     async def fire(self, request: Request, name: str) -> Response:
@@ -69,9 +77,15 @@ class EventRoutes(Handlers):
         index = index_of_event(events[-1].id) if events else 1
         if index == options.index and request.waited_s < options.wait_s:
             raise MustWait(partial(bus.wait_above, bus.last_index(USER), USER), options.wait_s - request.waited_s)
-        return self._respond(JsonList(map(_serialize, events)), index, options.is_pretty)
+        return self._respond(request, events, index, options.is_pretty)
 
-    def _respond(self, events: JsonList, index: int, is_pretty: bool) -> Steps[Response]:
+    def _respond(self, request: Request, events: Sequence[UserEvent], index: int, is_pretty: bool) -> Steps[Response]:
+        key = (result_key(request), request.is_hidden)
+        version = tuple(event.id for event in events)
+        body = self._bodies.find(key, version)
+        if body is None:
+            body = yield from write_json(JsonList(map(_serialize, events)), is_pretty)
+            self._bodies.keep(key, version, body, entry_size(request, body))
         headers = (
             ("X-Consul-Index", str(index)),
             # Consul omits the rest on this route, but earlier releases of Shoal sent them
@@ -79,7 +93,7 @@ class EventRoutes(Handlers):
             ("X-Consul-LastContact", "0"),
             ("X-Consul-Effective-Consistency", "stale"),
         )
-        return Response((yield from write_json(events, is_pretty)), extra=headers)
+        return Response(body, extra=headers)
 
 
 def index_of_event(id: str) -> int:

@@ -6,6 +6,7 @@ from typing import Final, Generic, TypeVar
 
 import trio
 
+from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response
 from shoal.node.runtime.scheduler import Steps
 
@@ -15,6 +16,9 @@ TOTAL_SIZE_MAX: Final = 8 << 20
 
 RECENT_S: Final = 0.1
 """How stale a response may be if its content changes constantly."""
+
+UNSHOWN_PARAMETERS: Final = frozenset({b"index", b"wait", b"token"})
+"""Query parameters that decide when and whether a response is sent, but not what it shows."""
 
 T = TypeVar("T")
 
@@ -48,6 +52,22 @@ class ResponseCache(Generic[T]):
         entry = self._entries.pop(key, None)
         if entry is not None:
             self._size -= entry[2]
+
+
+def result_key(request: Request) -> Hashable:
+    """Return a key that is equal only for requests with the same result.
+
+    It covers the route, the redaction and all other query parameters than `UNSHOWN_PARAMETERS`. It does not cover the
+    token, so it suits only the routes that show the same to every client that they admit.
+    """
+    pairs = request.raw_query.split(b"&")
+    shown = (pair for pair in pairs if pair and pair.partition(b"=")[0] not in UNSHOWN_PARAMETERS)
+    return request.rule, request.parameters, request.is_redacted, b"&".join(shown)
+
+
+def entry_size(request: Request, body: bytes) -> int:
+    """Return the size of an entry whose key comes from a request. A long key may have a short response."""
+    return len(body) + len(request.path) + len(request.raw_query)
 
 
 class CachedListing:

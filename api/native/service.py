@@ -1,7 +1,8 @@
 """Routes that list the cluster's services and instances with their health.
 
 An instance's status is the worst of its own checks and its node's, or passing if there are none. `?index=` and `?wait=`
-make a blocking query, as in Consul.
+make a blocking query, as in Consul. A change wakes all watchers of a result at once. The first one builds the response,
+and the others share it.
 """
 
 from collections import Counter
@@ -29,6 +30,7 @@ from shoal.api.http.blocking import (
     require_contact,
     require_sync,
 )
+from shoal.api.http.cache import ResponseCache, entry_size, result_key
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
@@ -75,8 +77,9 @@ class ServiceListRoutes(Handlers):
     def __init__(self, facade: Facade, access: Access) -> None:
         super().__init__(facade, access)
         self._backoff = Backoff()
+        self._cache: ResponseCache[Response] = ResponseCache()
         self._lists: dict[bool, tuple[int, Response]] = {}
-        """The last list with its index, by whether it is pretty."""
+        """The last list with its index, by whether it is pretty. It is kept whatever its size."""
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=ServicesAnswer, is_discovery=True)
     def list(self, request: Request) -> Steps[Response]:
@@ -114,14 +117,18 @@ class ServiceListRoutes(Handlers):
         else:
             lookup = as_in_dns(self._facade, name, tags, datacenter, fails_over=fails_over)
         index = self._index_when_due(request, lookup.watches)
-        return self._build(request, lookup.watches, index, list_instances(request, self._facade, lookup))
+        build = list_instances(request, self._facade, lookup)
+        if fails_over and self._facade.catalog.completeness.is_partial:
+            # The choice of a datacenter then depends on the state of each missing peer, which no version covers.
+            return self._build(request, lookup.watches, index, build)
+        return self._find_or_build(request, lookup.watches, index, build)
 
     @operation(Scope.SERVICE_READ, DETAIL, INDEX, WAIT, PRETTY, answer=NodesAnswer, is_discovery=True)
     def nodes(self, request: Request) -> Steps[Response]:
         """Summarize the services and checks of each node, sorted by name."""
         is_detailed = request.query().flag("detail")
         index = self._index_when_due(request, NODE_WATCHES)
-        return self._build(request, NODE_WATCHES, index, list_nodes(self._facade.catalog, is_detailed))
+        return self._find_or_build(request, NODE_WATCHES, index, list_nodes(self._facade.catalog, is_detailed))
 
     @operation(Scope.SERVICE_READ, INDEX, WAIT, PRETTY, answer=NodeAnswer, is_discovery=True)
     def node(self, request: Request, node: str) -> Steps[Response]:
@@ -134,7 +141,7 @@ class ServiceListRoutes(Handlers):
             raise Problem(404, "NOT_FOUND", f"the node {quote_input(node)} is not in the catalog")
         watches = (TopicWatch("node", found.name),)
         index = self._index_when_due(request, watches)
-        return self._build(request, watches, index, show_node(catalog, found, request.is_redacted))
+        return self._find_or_build(request, watches, index, show_node(catalog, found, request.is_redacted))
 
     def _list_services(self, request: Request) -> Steps[Fields]:
         fields = yield from list_services(self._facade)
@@ -153,6 +160,20 @@ class ServiceListRoutes(Handlers):
         require_sync(request, self._facade.catalog)
         require_change(request, self._facade.catalog, watches, index, wait_s)
         return index_of(self._facade.catalog, watches)
+
+    def _find_or_build(
+        self, request: Request, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]
+    ) -> Steps[Response]:
+        """Return the current response if another request has built it, or else build it as `_build` does."""
+        key = result_key(request)
+        # The generation covers the members, and whether the view is partial.
+        # This node's checks appear with their current output, which changes without a new index.
+        version = (watches, index, self._facade.generation, self._facade.services.result_count)
+        response = self._cache.find(key, version)
+        if response is None:
+            response = yield from self._build(request, watches, index, build)
+            self._cache.keep(key, version, response, entry_size(request, response.body))
+        return response
 
     def _build(
         self, request: Request, watches: tuple[TopicWatch, ...], index: int, build: Steps[Fields]

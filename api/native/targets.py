@@ -11,11 +11,12 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from shoal.api.facade import Facade
-from shoal.api.facade.catalog import CatalogNode
+from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.targets import Target, agent_targets, incomplete_reason, service_targets
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import require_contact, require_sync
+from shoal.api.http.blocking import index_of, require_contact, require_sync
+from shoal.api.http.cache import ResponseCache, entry_size, result_key
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
@@ -36,6 +37,8 @@ OMITTED_HEADER: Final = "X-Shoal-Omitted-Members"
 NAMES_MAX: Final = 8
 """Omitted members that a message names."""
 META: Final = "__meta_shoal_"
+WATCHES: Final = (TopicWatch("nodes"), TopicWatch("services"), TopicWatch("checks"))
+"""What the targets depend on, besides the members."""
 
 _NOT_IN_LABEL_NAME: Final = re.compile(r"[^a-zA-Z0-9_]")
 """Prometheus rejects the whole response if one label name is invalid."""
@@ -52,6 +55,7 @@ class TargetRoutes(Handlers):
 
     def __init__(self, facade: Facade, access: Access) -> None:
         super().__init__(facade, access)
+        self._cache: ResponseCache[Response] = ResponseCache()
         self._reported: set[str] = set()
         """The omitted members of the latest warning."""
 
@@ -74,7 +78,14 @@ class TargetRoutes(Handlers):
         require_sync(request, self._facade.catalog)
         self._require_complete()
         client = (request.scope.get("client") or ("",))[0]
-        return self._instances(request, names, tags, client) if names else self._agents(request, client)
+        key = (result_key(request), client)  # a loopback address is a target only for a client on the same host
+        version = (index_of(self._facade.catalog, WATCHES), self._facade.generation)
+        response = self._cache.find(key, version)
+        if response is None:
+            build = self._instances(request, names, tags, client) if names else self._agents(request, client)
+            response = yield from build
+            self._cache.keep(key, version, response, entry_size(request, response.body))
+        return response
 
     def _agents(self, request: Request, client: str) -> Steps[Response]:
         found = yield from agent_targets(self._facade, client)

@@ -23,7 +23,7 @@ from shoal.api.http.blocking import (
     require_listable,
     require_sync,
 )
-from shoal.api.http.cache import ResponseCache
+from shoal.api.http.cache import ResponseCache, entry_size, result_key
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
@@ -166,7 +166,7 @@ class ServiceRoutes(Handlers):
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
         index = query.read("index", parse_index, 0)
         require_change(request, catalog, watches, index, wait_s)
-        key = (watches, request.raw_query)
+        key = result_key(request)
         version = (index_of(catalog, watches), self._facade.generation)
         response = self._cache.find(key, version)
         if response is None:
@@ -184,7 +184,7 @@ class ServiceRoutes(Handlers):
                 *(((NEXT_TOKEN_HEADER, next_token),) if next_token else ()),
             ]
             response = Response(body, extra=headers)
-            self._cache.keep(key, version, response, len(response.body) + len(request.raw_query))
+            self._cache.keep(key, version, response, entry_size(request, body))
         return response
 
 
