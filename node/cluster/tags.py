@@ -25,6 +25,8 @@ class Tags:
         self._driver = driver
         self._state = state
         self._record_lock = record_lock
+        self._prepared: tuple[str, ...] = ()
+        """The keys of the tags that `prepare_reload` applied last."""
 
     def current(self) -> dict[str, str]:
         """Return the tags, except the reserved ones."""
@@ -38,8 +40,13 @@ class Tags:
                 raise InvalidRequest(f"the tag {key!r} can only be set with {flag}")
         async with self._record_lock:
             publish = self._prepare(changed, tuple(deleted))
+            # Of the deletions that the stored configuration does not need, only the latest are kept.
+            # Those that hide a prepared tag are repeated, so that they stay among the latest.
+            current = self.current()
+            hidden = [key for key in self._prepared if key in deleted or key not in current]
+            unrelated = [key for key in deleted if key not in hidden]
             with trio.CancelScope(shield=True):  # otherwise the tags could be stored but never published
-                await self._state.save_tags(changed, deleted)
+                await self._state.save_tags(changed, [*unrelated, *hidden])
             publish()
 
     def prepare_reload(self, configured: Mapping[str, str], *, is_reload: bool) -> Callable[[], None]:
@@ -48,6 +55,7 @@ class Tags:
         publish = self._prepare(wanted, tuple(key for key in self.current() if key not in wanted))
 
         def apply() -> None:
+            self._prepared = tuple(configured.keys() - RESERVED_TAGS)
             if is_reload:
                 self._state.put_configured_tags(configured)
             publish()

@@ -29,7 +29,7 @@ from shoal.node.storage.error import StoreError, describe_sqlite_error, store_er
 from shoal.node.storage.file import draft_of, publish, sync_path
 from shoal.node.storage.lock import DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import connect, disconnect, finish_draft, migrate, remove_database
+from shoal.node.storage.schema import connect, disconnect, finish_draft, migrate, remove_database, shrink
 
 DATABASE_NAME = "state.db"
 LOG_SUFFIX = "-wal"
@@ -166,6 +166,7 @@ class Database:
                 finish_draft(self._connection)
                 publish(draft_of(self.path), self.path)
                 self._connection = connect(self.path)
+            shrink(self._connection)
             self._is_starting = False
             self._remember_files()
 

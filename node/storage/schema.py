@@ -20,6 +20,8 @@ APPLICATION_ID = 0x53484F41
 """"SHOA" in ASCII: distinguishes this database from another program's."""
 BUSY_TIMEOUT_S = 2.0
 """A backup tool that reads the database may hold it for a moment."""
+UNUSED_SIZE_MIN = 512 << 10
+"""Bytes of unused pages from which it is worth rewriting a database."""
 CACHED_STATEMENTS = 0 if "t" in sys.abiflags else 128
 """For connections that threads share. Without the GIL, cached statements keep the files open after `close`."""
 
@@ -168,6 +170,16 @@ def migrate(connection: sqlite3.Connection, path: Path) -> None:
         if version < len(MIGRATIONS):
             connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
             connection.execute(f"PRAGMA user_version = {len(MIGRATIONS)}")
+
+
+def shrink(connection: sqlite3.Connection) -> None:
+    """Rewrite a database if most of its file is unused. A failure, such as a full disk, leaves it as it was."""
+    with suppress(sqlite3.Error):
+        unused = _pragma(connection, "freelist_count")
+        used = _pragma(connection, "page_count") - unused
+        if unused > used and unused * _pragma(connection, "page_size") >= UNUSED_SIZE_MIN:
+            connection.execute("PRAGMA temp_store = MEMORY")  # the copy has the keys, so it must not go to /tmp
+            connection.execute("VACUUM")
 
 
 def remove_database(path: Path) -> None:

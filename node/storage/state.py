@@ -40,6 +40,7 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.own_record import RESERVE_STEP
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
+from shoal.protocol.wire.statement import TAG_COUNT_MAX, TAG_KEY_LENGTH_MAX
 
 PersistEffect = (
     PersistReserve
@@ -53,6 +54,13 @@ PersistEffect = (
 
 AGE_DELAY_S = 10.0
 """How long a contact whose only change is its age waits to share another write, such as that of a verdict."""
+
+SPARE_DELETIONS_MAX = TAG_COUNT_MAX
+"""Stored deletions of tags that the configuration does not set. Only the latest are kept.
+
+Such a deletion has an effect only if an embedding program passes that tag to `Node.prepare_tags`, perhaps after a
+restart. The limit is enough for every tag of such a call.
+"""
 
 _log = logging.getLogger("shoal.state")
 
@@ -298,13 +306,16 @@ class State:
             self.write_soon()
 
     def _rebase_tags(self, configured: Mapping[str, str]) -> dict[MetaKey, bytes]:
-        self.tag_changes = surviving_changes(self.tag_changes, self._configured_tags, configured)
+        surviving = surviving_changes(self.tag_changes, self._configured_tags, configured)
+        self.tag_changes = _limit_deletions(surviving, configured)
         self._configured_tags = dict(configured)
         return {"tags": msgspec.json.encode(self.tag_changes), "configured_tags": msgspec.json.encode(dict(configured))}
 
     async def save_tags(self, changed: Mapping[str, str], deleted: Sequence[str]) -> None:
         """Store tags that were set or deleted at runtime."""
-        changes = {**self.tag_changes, **dict.fromkeys(deleted), **changed}
+        latest = {**dict.fromkeys(deleted), **changed}
+        earlier = {key: value for key, value in self.tag_changes.items() if key not in latest}
+        changes = _limit_deletions(earlier | latest, self._configured_tags or {})
         await self.store.save_tag_changes(changes)
         self.tag_changes = changes
 
@@ -346,6 +357,14 @@ def surviving_changes(
 ) -> dict[str, str | None]:
     """Return the runtime changes to tags that are configured as they were before; all of them if that is unknown."""
     return {key: value for key, value in changes.items() if before is None or before.get(key) == configured.get(key)}
+
+
+def _limit_deletions(changes: Mapping[str, str | None], configured: Mapping[str, str]) -> dict[str, str | None]:
+    """Apply `SPARE_DELETIONS_MAX` to runtime changes, which are ordered from oldest to latest."""
+    deleted = (key for key, value in changes.items() if value is None)
+    spare = [key for key in deleted if key not in configured and len(key) <= TAG_KEY_LENGTH_MAX]
+    kept = {*configured, *spare[-SPARE_DELETIONS_MAX:]}
+    return {key: value for key, value in changes.items() if value is not None or key in kept}
 
 
 class Enrollment(NamedTuple):

@@ -1,8 +1,13 @@
 """A runtime change to a tag lasts until the configuration changes that tag."""
 
+import pytest
+
 from shoal.node.config.config import Config
 from shoal.node.startup import open_node
+from shoal.node.storage.backup import restore_backup, write_backup
+from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.store import Store
+from tests.api.memory_node import MemoryNode
 
 
 def start(directory, **tags):
@@ -24,3 +29,50 @@ async def test_runtime_tags_of_an_earlier_release_last_until_the_next_change(tmp
         async with start(tmp_path, version=configured) as node:
             assert node.tags() == {"version": expected}
     assert caplog.text.count("override the configuration") == 1
+
+
+async def churn(node):
+    for batch in range(10):
+        names = [f"job-{batch}-{number}" for number in range(20)]
+        await node.set_tags(dict.fromkeys(names, "1"))
+        await node.set_tags(deleted=names)
+
+
+async def test_deleted_tags_do_not_accumulate():
+    view = MemoryNode(1)
+    await view.node.set_tags({"own": "1"})
+    await churn(view.node)
+    await view.node.set_tags(deleted=[*map(str, range(1_000)), "x" * 10_000])
+    assert len(str(view.store.load_own().tag_changes)) < 1_000
+    assert view.node.tags()["own"] == "1"
+
+
+@pytest.mark.slow
+async def test_deletion_of_a_configured_or_prepared_tag_outlasts_other_deletions(tmp_path):
+    tags = {"configured": "1", "prepared": "1"}
+    async with start(tmp_path, configured="1") as node:
+        node.prepare_tags(tags)()
+        await node.set_tags(deleted=list(tags))
+        await churn(node)
+        await node.set_tags(deleted=["prepared-later"])
+    async with start(tmp_path, configured="1") as node:
+        assert node.tags() == {}
+        node.prepare_tags({**tags, "prepared-later": "1"})()
+        assert node.tags() == {}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("configured", [None, b'{"hidden":"1"}'], ids=["oldest", "0.8.0"])
+async def test_deletions_that_an_earlier_release_accumulated_are_dropped(tmp_path, configured):
+    old, restored = tmp_path / "old", tmp_path / "restored"
+    async with start(old):
+        pass
+    with Store.open(old) as store:
+        store.put_meta("configured_tags", configured)
+        await store.save_tag_changes({"hidden": None, "own": "2"} | {f"job-{n:012}": None for n in range(50_000)})
+    write_backup(old, tmp_path / "backup")
+    restore_backup(tmp_path / "backup", restored)
+    for directory in (old, restored, old):
+        async with start(directory, hidden="1") as node:
+            assert node.tags() == {"own": "2"}
+        assert (directory / DATABASE_NAME).stat().st_size < 200_000
