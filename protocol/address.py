@@ -4,6 +4,8 @@ from collections.abc import Iterable
 from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 
+from shoal.protocol.characters import is_printable
+
 PORT_MAX = 65_535
 PORT_LENGTH_MAX = 5
 
@@ -95,7 +97,7 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
     host, port_text = _split(text.strip())
     if not host:
         raise ValueError(f"{text!r} has no host")
-    if any(char.isspace() or char in "/@?#" or not char.isprintable() for char in host):
+    if not is_printable(host) or any(char in host for char in " /@?#"):
         raise ValueError(f"{text!r} is not host:port")
     if not port_text:
         if default_port is None:

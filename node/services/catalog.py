@@ -46,6 +46,7 @@ from shoal.protocol.catalog.manifest import (
     external_token,
 )
 from shoal.protocol.catalog.service import SERVICE_PREFIX, Service, service_key, with_default_weights
+from shoal.protocol.characters import fold_name
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import FactDropped, FactMerged
 from shoal.protocol.swim.facts.vivaldi import Coordinate
@@ -54,7 +55,6 @@ from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import Fact
-from shoal.protocol.wire.text import fold_name
 
 T = TypeVar("T")
 

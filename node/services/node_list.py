@@ -18,13 +18,13 @@ from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.address import Address
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.external import ExternalNode
+from shoal.protocol.characters import fold_name
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind
 from shoal.protocol.swim.members.coverage import coverage
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.text import fold_name
 
 
 @dataclass(frozen=True, slots=True)

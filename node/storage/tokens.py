@@ -27,6 +27,7 @@ from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.storage.secret_file import TOKEN_SIZE, make_admin_token, read_admin_token, remove_secret
 from shoal.node.storage.store import Store, StoredToken
+from shoal.protocol.characters import is_printable
 from shoal.protocol.error import InvalidRequest
 
 ADMIN_SCOPE = "admin"
@@ -236,7 +237,7 @@ def token_id(hash: bytes) -> str:
 
 def check_name(name: str) -> None:
     """Raise InvalidRequest if a token name is blank, too long, unprintable or reserved."""
-    if not 1 <= len(name) <= NAME_LENGTH_MAX or not name.isprintable() or not name.strip():
+    if not 1 <= len(name) <= NAME_LENGTH_MAX or not is_printable(name) or not name.strip():
         raise InvalidRequest(f"a token's name must be 1 to {NAME_LENGTH_MAX} printable characters")
     if name == ADMIN_TOKEN_NAME:
         raise InvalidRequest(f"the name {ADMIN_TOKEN_NAME} is reserved for the token in the data directory")

@@ -24,6 +24,7 @@ from shoal.protocol.catalog.bounds import (
     TAGGED_ADDRESS_NAME_LENGTH_MAX,
     TAGGED_ADDRESSES_MAX,
 )
+from shoal.protocol.characters import fold_name
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX
@@ -39,7 +40,6 @@ from shoal.protocol.wire.field import (
     pack,
     unpack,
 )
-from shoal.protocol.wire.text import fold_name
 
 EXTERNAL_PREFIX = b"x"
 MULTI_SITE_KEY = b"\x00multi-site"

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, Self
 
+from shoal.protocol.characters import is_printable
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.security.identity import Entropy
@@ -74,7 +75,7 @@ class Grant:
         """
         body = unpack(expect_blob(raw, "a grant", GRANT_SIZE_MAX)[SIGNATURE_SIZE:], SCOPES_MAX)
         digest, name, scopes, created_ms, expires_ms = expect_tuple(body, "a grant", 5)
-        if not expect_any_text(name, "a token's name", NAME_LENGTH_MAX, 1).isprintable():
+        if not is_printable(expect_any_text(name, "a token's name", NAME_LENGTH_MAX, 1)):
             raise MalformedMessage("a token's name must be printable")
         if type(scopes) is not tuple or not scopes:
             raise MalformedMessage("a token needs at least one scope")

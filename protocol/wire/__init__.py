@@ -2,7 +2,7 @@
 
 Read in this order:
 
-    field, text   msgpack, and the validation of each field
+    field         msgpack, and the validation of each field
     statement     records, accusations, evictions and revocations; fact and key_change have the other two
     message       the messages, as values; kinds has their numbers
     claim         a statement in transit

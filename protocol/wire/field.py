@@ -11,9 +11,9 @@ from typing import Any
 
 import msgpack
 
+from shoal.protocol.characters import find_refused
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import ULID_SIZE, MemberId
-from shoal.protocol.wire.text import find_refused
 
 U32_MAX = (1 << 32) - 1
 U63_MAX = (1 << 63) - 1

@@ -16,7 +16,7 @@ from pathlib import Path
 sys.path[0] = str(Path(__file__).parents[2])
 sys.path.append(sys.argv[1])
 
-from shoal.protocol.wire.text import REFUSED, find_refused, fold_name  # noqa: E402  # found by the path above
+from shoal.protocol.characters import REFUSED, find_refused, fold_name, is_printable  # noqa: E402  # found by the path above
 
 LETTERS = [chr(code) for code in range(sys.maxunicode + 1)]
 
@@ -32,6 +32,13 @@ def judge_letters() -> dict[str, object]:
         "refused though printable": [
             f"U+{ord(one):04X}" for one, is_refused in judged if is_refused and one.isprintable()
         ],
+        "printable in only one sense": sorted(
+            {
+                (unicodedata.category(one), is_printable(one))
+                for one in LETTERS
+                if is_printable(one) != one.isprintable()
+            }
+        ),
         "taken though not printable": sorted(
             {unicodedata.category(one) for one, is_refused in judged if not (is_refused or one.isprintable())}
         ),

@@ -72,3 +72,7 @@ def test_address_packs_both_families() -> None:
     """An IPv4 address packs to 4 bytes, an IPv6 address to 16."""
     assert Address("10.0.0.1", 7).packed_host() == b"\x0a\x00\x00\x01"
     assert len(Address("::1", 7).packed_host()) == 16
+
+
+def test_host_may_have_a_character_that_this_python_does_not_know() -> None:
+    assert split_host_port("\U0001faff.example:1") == ("\U0001faff.example", 1)

@@ -65,6 +65,7 @@ def test_characters_are_the_same_under_every_python(python: str) -> None:
     assert (letters["refused"], letters["folded"]) == (REFUSED_DIGEST, FOLDED_DIGEST)
     assert letters["refused though printable"] == []
     assert letters["taken though not printable"] == ["Cn", "Co", "Zs"]  # unassigned, private, and spaces
+    assert letters["printable in only one sense"] == [["Cn", True]]
 
 
 @pytest.mark.slow

@@ -36,8 +36,8 @@ from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, home_of, make_scope
 from shoal.protocol.catalog.manifest import CheckDigests, Manifest, external_token
 from shoal.protocol.catalog.parts import published_size
+from shoal.protocol.characters import fold_name
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.text import fold_name
 
 REGISTERED_MAX: Final = 65_536
 REGISTERED_SIZE_MAX: Final = 128 * 1_024 * 1_024

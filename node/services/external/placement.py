@@ -38,6 +38,7 @@ from shoal.node.storage.external import ExternalStore
 from shoal.node.view.completeness import Completeness
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.external import ExternalKey, Part
+from shoal.protocol.characters import fold_name
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.swim.members.large_values import (
     NAMES_SHOWN_MAX,
@@ -47,7 +48,6 @@ from shoal.protocol.swim.members.large_values import (
 )
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.wire.statement import SCOPES_EXTERNAL_NODES
-from shoal.protocol.wire.text import fold_name
 
 _log = logging.getLogger("shoal.catalog")
 

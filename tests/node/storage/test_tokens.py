@@ -1,6 +1,7 @@
 """A node's tokens: which are valid, which one always remains, and when each was used."""
 
 import hmac
+import unicodedata
 from pathlib import Path
 from typing import Any
 
@@ -138,9 +139,13 @@ def test_token_name_is_printable_or_rejected(name: str) -> None:
         check_name(name)
     except InvalidRequest:
         return
-    assert name.isprintable()
+    assert all(one.isprintable() or unicodedata.category(one) == "Cn" for one in name)  # Cn: unassigned in this Python
     assert 1 <= len(name) <= NAME_LENGTH_MAX
     name.encode()
+
+
+def test_token_name_may_have_a_character_that_this_python_does_not_know() -> None:
+    check_name("deploy \U0001faff")
 
 
 async def test_earliest_expired_token_is_evicted_at_capacity(

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from shoal.protocol.catalog.check import CHECK_PREFIX
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part, external_id, make_scope
 from shoal.protocol.catalog.service import SERVICE_PREFIX
+from shoal.protocol.characters import fold_name
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.wire.field import pack, unpack
-from shoal.protocol.wire.text import fold_name
 
 NODE = ExternalNode("Db1", "10.0.0.9", "", "dc1", (("lan", "10.0.0.9"),), (("os", "bsd"),))
 _names = st.text(min_size=1, max_size=40).filter(lambda text: "\0" not in text)

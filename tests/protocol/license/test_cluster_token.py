@@ -63,6 +63,12 @@ def test_record_does_not_reveal_the_token():
             parse_token(spell(guess + grant.raw))
 
 
+@pytest.mark.parametrize("name", ["\U0001fae8", "\U0001fae9", "\U0001faff"], ids=["Unicode 15", "Unicode 16", "later"])
+def test_name_may_have_characters_that_this_python_does_not_know(name):
+    token, _ = issue(name)
+    assert parse_token(token).name == name
+
+
 def test_largest_token_is_a_valid_bearer_token():
     token, grant = issue("\U0001f41f" * 64, SCOPE_NAMES, TIME_MAX_MS - 1, TIME_MAX_MS)
     assert len(token) <= TOKEN_LENGTH_MAX
@@ -75,7 +81,7 @@ def test_largest_token_is_a_valid_bearer_token():
     [
         {"name": ""},
         {"name": "x" * 65},
-        {"name": "a\nb"},
+        *({"name": f"a{one}b"} for one in "\n\x1b\x9b\u202e\u00a0\ue000"),
         {"name": "\udc80"},
         {"scopes": ()},
         {"scopes": ["x" * 33]},

@@ -7,6 +7,7 @@ import pytest
 
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.manifest import Manifest
+from shoal.protocol.characters import REFUSED
 from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX
 from shoal.protocol.security.hello import HELLO_SIZE_MAX
 from shoal.protocol.security.identity import StatementSigner
@@ -25,7 +26,6 @@ from shoal.protocol.wire.relay import ACK_BITS, PIECE_SIZE, PIECES_MAX
 from shoal.protocol.wire.statement import ARRAY_LENGTH_MAX, RECORD_SIZE_MAX, decode_statement
 from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX
 from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX
-from shoal.protocol.wire.text import REFUSED
 from tests.protocol.security.golden import cluster, identities
 from tests.protocol.wire.golden import PACKETS, STREAM
 from tests.protocol.wire.protocol_page import PAGE, shown

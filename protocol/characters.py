@@ -1,4 +1,4 @@
-"""The characters that are forbidden in text on the wire.
+"""The characters that are forbidden in text that is sent, signed or stored.
 
 The list is fixed, so that it is the same under every Python version. `str.isprintable` and `str.lower` depend on the
 interpreter's Unicode tables: U+1FAE8 is unassigned in 3.11 and an emoji in 3.12. If members used them, one would reject
@@ -55,6 +55,9 @@ REFUSED = (
 
 _REFUSED = re.compile("[{}]".format("".join(f"\\U{one.first:08x}-\\U{one.last:08x}" for one in REFUSED)))
 
+_OTHER_SPACE = re.compile(r"[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]")
+_PRIVATE_USE = re.compile(r"[\ue000-\uf8ff\U000f0000-\U0010ffff]")
+
 _LOWER = {code: code | 0x20 for code in range(ord("A"), ord("Z") + 1)}
 
 
@@ -67,6 +70,16 @@ def find_refused(text: str) -> str | None:
         return None
     code = ord(found[0])
     return next(f"U+{code:04X} ({one.meaning})" for one in REFUSED if one.first <= code <= one.last)
+
+
+def is_printable(text: str) -> bool:
+    """Like `str.isprintable`, but the same in every Python, because unassigned code points count as printable.
+
+    That excludes the forbidden characters, private-use characters, and spaces other than U+0020.
+    """
+    if text.isascii():
+        return text.isprintable()
+    return not (_REFUSED.search(text) or _OTHER_SPACE.search(text) or _PRIVATE_USE.search(text))
 
 
 def fold_name(name: str) -> str:

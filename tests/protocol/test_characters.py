@@ -4,9 +4,9 @@ from itertools import pairwise
 
 import pytest
 
+from shoal.protocol.characters import REFUSED, find_refused, fold_name
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.wire.field import expect_text
-from shoal.protocol.wire.text import REFUSED, find_refused, fold_name
 
 
 @pytest.mark.parametrize(
