@@ -92,6 +92,13 @@ async def test_output_and_definitions_need_a_token_whoever_fills_the_cache(view,
     assert revealing >= 2
 
 
+@pytest.mark.parametrize("path", ["/v1/catalog/node/n1", "/v1/catalog/node-services/n1"])
+async def test_node_has_its_services_unless_a_token_lacks_the_scope(view, path):
+    app, nodes_only = build_consul_app(view, ON), {"X-Consul-Token": token_of(Scope.NODE_READ)}
+    responses = [await fetch_app(app, "GET", path, headers) for headers in (nodes_only, None, nodes_only)]
+    assert ["web" in response.text for response in responses] == [False, True, False]
+
+
 @pytest.mark.parametrize("path", ["/v1/health/state/any", "/v1/agent/checks"])
 async def test_a_filter_cannot_probe_the_output(view, path):
     app, target = build_consul_app(view, ON), f"{path}?filter=Output+contains+{SECRET}"

@@ -85,32 +85,44 @@ class CatalogRoutes(Handlers):
 
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:
-        """Show a node and its services, or null for an unknown node."""
+        """Show a node and its services, or null for an unknown node. The services need `service:read` too."""
         options = read_options(self._facade.catalog, NODE_SERVICE, request.query())
         path_parameter(name, request, NODE_NAME_MISSING)
+        with_services = self._shows_services(request)
 
         def build(directory: Directory) -> JsonObject | None:
             node = directory.node(name)
             if node is None:
                 return None
-            shapes = ((service.value.id, indexed_service_shape(service)) for service in directory.services_of(node))
+            services = directory.services_of(node) if with_services else []
+            shapes = ((service.value.id, indexed_service_shape(service)) for service in services)
             return JsonObject.of(ConsulNodeServices, Node=node_shape(node), Services=JsonObject(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("node", name), build, None, Covers.INSTANCES), options
+        return Listing(watches, ("node", name, with_services), build, None, Covers.INSTANCES), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList, is_discovery=True)
     def node_services(self, request: Request, name: str) -> Plan:
-        """Show a node and a list of its services. Both are null for an unknown node."""
+        """Show a node and a list of its services. Both are null for an unknown node.
+
+        The list is empty unless the token also has `service:read`.
+        """
         options = read_options(self._facade.catalog, NODE_SERVICE, request.query())
         path_parameter(name, request, NODE_NAME_MISSING)
+        with_services = self._shows_services(request)
 
         def build(directory: Directory) -> JsonObject | ConsulNodeServiceList:
             node = directory.node(name)
             if node is None:
                 return NO_NODE
-            shapes = map(indexed_service_shape, directory.services_of(node))
+            services = directory.services_of(node) if with_services else []
+            shapes = map(indexed_service_shape, services)
             return JsonObject.of(ConsulNodeServiceList, Node=node_shape(node), Services=JsonList(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("node services", name), build, NO_NODE, Covers.INSTANCES), options
+        return Listing(watches, ("node services", name, with_services), build, NO_NODE, Covers.INSTANCES), options
+
+    def _shows_services(self, request: Request) -> bool:
+        """Return whether a node's services are visible. The result differs, so this belongs in its cache key."""
+        is_loopback_read = request.is_redacted
+        return is_loopback_read or self._access.allows(request, Scope.SERVICE_READ)
