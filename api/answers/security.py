@@ -109,7 +109,8 @@ class TokenAnswer(TypedDict):
     cluster: NotRequired[bool]
     """True for a cluster token, and absent for a local one."""
     revoked: NotRequired[bool]
-    """Present for a cluster token, and for a local one whose revocation could not be saved at once."""
+    """Present for a cluster token, for a local one whose revocation could not be saved at once, and for a dashboard
+    session that has ended with the token that started it."""
 
 
 class TokensAnswer(TypedDict):

@@ -1,6 +1,7 @@
 """Tokens, scopes and the access check that all listeners share."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from enum import Enum
 from typing import Final
 
@@ -79,17 +80,33 @@ class Tokens:
             return None
         if secret.startswith(cluster_token.TOKEN_PREFIX):
             return self._cluster.find(secret)
-        return self._store.find(secret)
+        token = self._store.find(secret)
+        return None if token is None or self._has_lost_issuer(token) else token
+
+    def is_valid(self, id: str) -> bool:
+        """Return whether the local or cluster token with an ID exists, and is neither revoked nor expired."""
+        return self._store.is_valid(id) or self._cluster.is_valid(id)
+
+    def _has_lost_issuer(self, token: HeldToken) -> bool:
+        """This is checked at each use, because an issuer can also expire, be replaced or be revoked on another node."""
+        issuer_id = token.stored.issuer_id
+        return bool(issuer_id) and not self.is_valid(issuer_id)
 
     def list(self) -> tuple[HeldToken, ...]:
-        """Return all tokens, including expired ones and revoked cluster tokens, oldest first."""
-        tokens = self._store.list() + self._cluster.list()
+        """Return all tokens, including expired ones and revoked cluster tokens, oldest first.
+
+        A token that has ended with its issuer is listed as revoked.
+        """
+        local = (replace(one, is_revoked=True) if self._has_lost_issuer(one) else one for one in self._store.list())
+        tokens = (*local, *self._cluster.list())
         return tuple(sorted(tokens, key=lambda token: (token.stored.created_at, token.stored.hash)))
 
-    async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> tuple[str, HeldToken]:
-        """Create a token, and return its secret and the token."""
+    async def create(
+        self, name: str, scopes: Sequence[str], expires_in_s: float | None, *, issuer_id: str = ""
+    ) -> tuple[str, HeldToken]:
+        """Create a token, and return its secret and the token. With `issuer_id`, it ends when that token does."""
         _check_scopes(scopes)
-        secret, token = await self._store.create(name, scopes, expires_in_s)
+        secret, token = await self._store.create(name, scopes, expires_in_s, issuer_id)
         await self._record("token-create", name, f"was created as a token for {', '.join(scopes)}", id=token.id)
         return secret, token
 

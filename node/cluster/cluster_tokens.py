@@ -136,6 +136,11 @@ class ClusterTokens:
         self._presented[secret_hash] = entry.token
         return entry.token
 
+    def is_valid(self, id: str) -> bool:
+        """Return whether this node knows the token with an ID, and accepts it."""
+        entry = self._entries.get(id) if self._is_enabled else None
+        return entry is not None and not entry.token.is_revoked and not entry.token.has_expired(wall_time())
+
     def list(self) -> tuple[HeldToken, ...]:
         """Return all tokens that this node knows, including revoked ones."""
         return tuple(entry.token for entry in self._entries.values())

@@ -30,6 +30,11 @@ ADDRESSES_MAX = 256
 DISPLAY_NAMES_MAX = CONTACTS_MAX
 TRIM_EVERY = 1_024
 """Contacts saved between two trims of the table, each of which scans an index."""
+_DELETE_UNUSED_ISSUERS = (
+    "DELETE FROM meta WHERE key GLOB 'token_issuer:*' "
+    "AND key NOT IN (SELECT 'token_issuer:' || lower(hex(hash)) FROM tokens)"
+)
+"""Runs when a token is saved and not when one is deleted, because an older release may have deleted it."""
 
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
@@ -69,6 +74,11 @@ class StoredToken:
     created_at: float
     expires_at: float | None = None
     last_used_at: float | None = None
+    issuer_id: str = ""
+    """The ID of the local or cluster token with which this one ends; empty if it is independent.
+
+    It is a row of `meta` under `token_issuer:<hash>`, which older releases ignore.
+    """
 
 
 class StoredJoinToken(msgspec.Struct, frozen=True):
@@ -324,11 +334,12 @@ class Store(Database):
     def load_tokens(self) -> list[StoredToken]:
         """Read all tokens, the oldest first."""
         rows = self._read(
-            "SELECT hash, name, scopes, created_at, expires_at, last_used_at FROM tokens ORDER BY created_at, hash"
+            "SELECT hash, name, scopes, created_at, expires_at, last_used_at, coalesce(CAST(value AS TEXT), '') "
+            "FROM tokens LEFT JOIN meta ON key = 'token_issuer:' || lower(hex(hash)) ORDER BY created_at, hash"
         )
         return [
-            StoredToken(hash_, name, tuple(scopes.split()), created_at, expires_at, last_used_at)
-            for hash_, name, scopes, created_at, expires_at, last_used_at in rows
+            StoredToken(hash_, name, tuple(scopes.split()), created_at, expires_at, last_used_at, issuer_id)
+            for hash_, name, scopes, created_at, expires_at, last_used_at, issuer_id in rows
         ]
 
     async def save_token(self, token: StoredToken) -> None:
@@ -336,7 +347,11 @@ class Store(Database):
         if any(len(scope.split()) != 1 for scope in token.scopes):
             raise InvalidRequest("a scope must be a single word")
         row = (token.hash, token.name, " ".join(token.scopes), token.created_at, token.expires_at, token.last_used_at)
-        await self._save(("INSERT OR REPLACE INTO tokens VALUES (?, ?, ?, ?, ?, ?)", row))
+        await self._save(
+            ("INSERT OR REPLACE INTO tokens VALUES (?, ?, ?, ?, ?, ?)", row),
+            write_meta(f"token_issuer:{token.hash.hex()}", token.issuer_id or None),
+            (_DELETE_UNUSED_ISSUERS, ()),
+        )
 
     async def touch_tokens(self, used_at: Mapping[bytes, float]) -> None:
         """Store when tokens, by their hashes, were last used (unix seconds); an unknown hash is no error."""

@@ -106,14 +106,23 @@ class TokenStore:
         self._used.set()
         return found
 
+    def is_valid(self, id: str) -> bool:
+        """Return whether the token with an ID exists, and is neither revoked nor expired."""
+        token = self._tokens.get(id)
+        return token is not None and not token.is_revoked and not token.has_expired(self._now())
+
     def list(self) -> tuple[HeldToken, ...]:
         """Return all tokens, expired ones too, the oldest first."""
         return tuple(sorted(self._tokens.values(), key=lambda token: (token.stored.created_at, token.stored.hash)))
 
     # --- changing -------------------------------------------------------------------------------
 
-    async def create(self, name: str, scopes: Sequence[str], expires_in_s: float | None) -> tuple[str, HeldToken]:
+    async def create(
+        self, name: str, scopes: Sequence[str], expires_in_s: float | None, issuer_id: str = ""
+    ) -> tuple[str, HeldToken]:
         """Create and store a token, and return its secret with it.
+
+        `issuer_id` is only stored. The issuer may be a cluster token, so the caller of `find` must check it.
 
         Raises:
             InvalidRequest: the name (`check_name`) or the expiry is invalid, there is no scope, or the table is full.
@@ -128,7 +137,8 @@ class TokenStore:
             secret = SECRET_PREFIX + secrets.token_urlsafe(TOKEN_SIZE)
             now = self._now()
             expires_at = None if expires_in_s is None else now + expires_in_s
-            stored = StoredToken(hash_secret(secret), name, tuple(dict.fromkeys(scopes)), now, expires_at)
+            distinct_scopes = tuple(dict.fromkeys(scopes))
+            stored = StoredToken(hash_secret(secret), name, distinct_scopes, now, expires_at, issuer_id=issuer_id)
             token = HeldToken.of(stored)
             with trio.CancelScope(shield=True):  # keep memory and disk consistent
                 await self._store.save_token(stored)

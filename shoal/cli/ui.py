@@ -18,7 +18,7 @@ def ui(session: Session, is_opened: bool) -> None:
     """Print the URL of the agent's dashboard.
 
     If the agent requires a token (--acl), the URL signs you in with read-only access. It works once and expires after a
-    minute.
+    minute. The session lasts for up to eight hours, and ends when the token that ran this command does.
 
     \b
     Example:

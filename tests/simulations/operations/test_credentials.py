@@ -84,10 +84,23 @@ class DashboardToken(LocalToken):
 
 
 class ClusterToken(LocalToken):
+    scopes = ("node:read",)
+
     async def issue(self):
         times = {"created_ms": unix_ms(), "expires_ms": unix_ms() + 8 * HOUR_S * 1000}
-        self.secret, grant = issue_token(OPERATOR, self.cluster_id, "ci", ["node:read"], **times, entropy=random_bytes)
+        self.secret, grant = issue_token(OPERATOR, self.cluster_id, "ci", self.scopes, **times, entropy=random_bytes)
         self.id = (await self.call("token-grants", body={"grant": b64encode(grant.raw).decode()}))["id"]
+
+
+class IssuerOfDashboardToken(ClusterToken):
+    """A cluster token that ran `shoal ui`. It is the session that is tried."""
+
+    scopes = ("admin",)
+
+    async def issue(self):
+        await super().issue()
+        code = (await self.issuer.http("/v1/cluster/sign-in/codes", "POST", token=self.secret)).json()["code"]
+        self.secret = (await self.call("sign-in", body={"code": code}))["token"]
 
 
 class JoinToken(Credential):
@@ -271,3 +284,29 @@ async def test_credential_fails_closed(cluster, kind, state, mishap):
     assert await credential.works() == ((state == "valid" and row not in LOST) or row in REVIVED)
     assert (await n2.http("/v1/cluster/members", token="unknown")).status == 401
     assert n2.node.facade.config.revocation_operator_key == n1.settings["revocation_operator_key"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("issuer", ["cluster token", "admin.token"])
+@simulated()
+async def test_dashboard_session_survives_a_restart_and_still_ends_with_its_issuer(cluster, issuer):
+    n1 = await cluster.add(
+        acl=True, cluster_tokens=True, revocation_operator_key=format_public_key(OPERATOR.public_key)
+    )
+    n2 = await cluster.add(key_file=None, join_token=(await n1.http("/v1/cluster/join-tokens", "POST")).json()["token"])
+    del n2.settings["join_token"]
+    await cluster.converge()
+    kind = IssuerOfDashboardToken if issuer == "cluster token" else DashboardToken
+    session = kind(cluster, parse_ulid((await n1.http("/v1/cluster/identity")).json()["cluster_id"]))
+    await session.issue()
+    await n2.restart()
+    assert await session.works()
+
+    if issuer == "cluster token":
+        assert (await n1.http(f"/v1/cluster/tokens/{session.id}", "DELETE")).status == 200
+        await trio.sleep(SETTLE_S)
+        assert not await session.works()
+    else:
+        (n2.data_dir / "admin.token").unlink()
+    await n2.restart()
+    assert not await session.works()
