@@ -202,6 +202,13 @@ class DeregistrationAnswer(TypedDict):
     """Its ID."""
 
 
+class RetiredServiceAnswer(TypedDict):
+    """A lost service that no longer counts as down."""
+
+    retired: str
+    """Its name, as it was given."""
+
+
 class InstancesAnswer(TypedDict):
     """The instances of one service, by node and ID."""
 

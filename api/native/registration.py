@@ -13,7 +13,7 @@ from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input, write_response
-from shoal.api.native.answers import DeregistrationAnswer, RegistrationAnswer, RegistrationsAnswer
+from shoal.api.native.answers import DeregistrationAnswer, RegistrationAnswer, RegistrationsAnswer, RetiredServiceAnswer
 from shoal.api.native.cluster import MaintenanceChange
 from shoal.api.native.service import check_answer, maintenance_answer
 from shoal.api.openapi.parameters import PRETTY
@@ -92,6 +92,18 @@ class RegistrationRoutes(Handlers):
                 raise Problem(problem.status, problem.code, f"{problem.message}; {advice}")
             raise problem
         return json_response(request, {"deregistered": service_id})
+
+    @operation(Scope.SERVICE_WRITE, PRETTY, answer=RetiredServiceAnswer)
+    async def retire(self, request: Request, name: str) -> Response:
+        """Retire a lost service of this datacenter, or of one without a live member. No instance is removed."""
+        if await self._facade.services.retire_lost_service(name):
+            return json_response(request, {"retired": name})
+        catalog = self._facade.catalog
+        service = f"the service {quote_input(name)}"
+        catalog.completeness.require_known_absent(f"a loss of {service}", catalog.datacenter)
+        advice = "if it is lost in another datacenter, send the request to an agent there"
+        message = f"{service} is not lost in {catalog.datacenter}, so there is nothing to retire: {advice}"
+        raise Problem(404, "NOT_FOUND", message)
 
     @operation(Scope.SERVICE_WRITE, PRETTY, body=MaintenanceChange, answer=RegistrationAnswer)
     async def set_maintenance(self, request: Request, service_id: str) -> Response:

@@ -98,6 +98,7 @@ def native_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         ("/v1/cluster/registrations", GET_HEAD, registrations.list),
         ("/v1/cluster/registrations", PUT, registrations.register),
         ("/v1/cluster/registrations/<path:service_id>", DELETE, registrations.deregister),
+        ("/v1/cluster/lost-services/<path:name>", DELETE, registrations.retire),
         ("/v1/cluster/maintenance/<path:service_id>", PUT, registrations.set_maintenance),
         ("/v1/cluster/heartbeats/<path:service_id>", PUT, registrations.heartbeat),
     )

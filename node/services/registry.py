@@ -219,6 +219,11 @@ class ServiceRegistry:
             await self._apply_if_permitted(edit)
             return bool(edit)
 
+    async def retire_lost_service(self, name: str) -> bool:
+        """Retire a lost service, and return whether there was one. This never removes an instance."""
+        async with self._lock:
+            return self._retire_lost is not None and await self._retire_lost(name)
+
     async def deregister_check(self, check_id: str) -> bool:
         """Remove a check, which may be a maintenance check, and return whether it existed."""
         async with self._lock:

@@ -1,4 +1,4 @@
-"""The subcommands of `services`, which change the agent's own services."""
+"""The subcommands of `services`, which change the agent's own services or retire a lost one."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -114,7 +114,8 @@ def deregister(session: Session, service_id: str) -> None:
 
     A service that a configuration file defines comes back at the next reload or restart.
 
-    This also retires a service that `shoal status` reports as lost. Give its name to any agent in its datacenter.
+    If the agent has no service with this ID, a lost service of that name is retired instead. To retire one without the
+    risk of removing an instance, use `shoal services retire`.
 
     \b
     Example:
@@ -122,6 +123,22 @@ def deregister(session: Session, service_id: str) -> None:
     """
     with suggesting_ids(session, service_id):
         session.report(session.client.deregister(service_id), f"deregistered {service_id}")
+
+
+@click.command()
+@click.argument("name", metavar="NAME")
+@agent_command
+def retire(session: Session, name: str) -> None:
+    """Retire a lost service, so that it no longer counts as down.
+
+    Run this on any agent in the service's datacenter. If none is alive, any other agent will do. It never removes an
+    instance, and fails unless the service is lost.
+
+    \b
+    Example:
+      shoal services retire web
+    """
+    session.report(session.client.retire_service(name), f"retired {name}")
 
 
 @click.command()

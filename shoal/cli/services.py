@@ -14,7 +14,7 @@ from shoal.cli import output
 from shoal.cli.completion import complete_services
 from shoal.cli.datacenter import HEADING, are_several, datacenter_option, describe_unknown, is_selected, with_column
 from shoal.cli.lazy_group import LIST_WORDS
-from shoal.cli.registration import deregister, heartbeat, register
+from shoal.cli.registration import deregister, heartbeat, register, retire
 from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
 from shoal.client.error import RefusedError, UnreachableError
@@ -126,7 +126,10 @@ class ServicesGroup(click.Group):
 
 
 @click.group(
-    cls=ServicesGroup, commands=[register, deregister, heartbeat], invoke_without_command=True, subcommand_metavar=""
+    cls=ServicesGroup,
+    commands=[register, deregister, retire, heartbeat],
+    invoke_without_command=True,
+    subcommand_metavar="",
 )
 @click.argument("name", metavar="[NAME]", required=False, shell_complete=complete_services)
 @click.option("--tag", "tags", metavar="T", multiple=True, help="Filter by tag. Repeat to require several tags.")

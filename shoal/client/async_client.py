@@ -267,6 +267,7 @@ class AsyncClient:
     registrations = _in_thread(Client.registrations)
     register = _in_thread(Client.register)
     deregister = _in_thread(Client.deregister)
+    retire_service = _in_thread(Client.retire_service)
     set_service_maintenance = _in_thread(Client.set_service_maintenance)
     heartbeat = _in_thread(Client.heartbeat)
     expectations = _in_thread(Client.expectations)

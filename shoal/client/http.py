@@ -377,6 +377,11 @@ class Client(HttpClient):
         path = f"/v1/cluster/registrations/{segment(service_id)}"
         return self.request("DELETE", path, answer=answers.DeregistrationAnswer)
 
+    def retire_service(self, service: str) -> answers.RetiredServiceAnswer:
+        """Retire a lost service, without removing any instance. A service that is not lost is an error."""
+        path = f"/v1/cluster/lost-services/{segment(service)}"
+        return self.request("DELETE", path, answer=answers.RetiredServiceAnswer)
+
     def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> answers.RegistrationAnswer:
         """Turn maintenance mode on or off for one of the agent's services."""
         path = f"/v1/cluster/maintenance/{segment(service_id)}"

@@ -195,7 +195,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Service {{ $labels.service }} is down in {{ or $labels.datacenter `every datacenter` }}"
-          runbook: "It has no usable instance, or none with a required tag. `shoal status` shows why. If the service is gone for good, run `shoal services deregister NAME`, or `shoal force-leave` its failed hosts if they are still listed. If it is expected, run `shoal expect NAME --clear`."
+          runbook: "It has no usable instance, or none with a required tag. `shoal status` shows why. If the service is gone for good, run `shoal services retire NAME`, or `shoal force-leave` its failed hosts if they are still listed. If it is expected, run `shoal expect NAME --clear`."
       # Four outages in ten minutes. Scrapes can keep step with a crash loop, so that one exporter always sees the service
       # down and another always sees it up. That counts too, unless a long outage or a partition explains it.
       - alert: ShoalServiceFlapping

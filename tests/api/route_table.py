@@ -73,6 +73,7 @@ ROUTES: dict[str, dict[str, Scope | None]] = {
     "/v1/cluster/expectations/<path:name>": {"PUT": Scope.ADMIN, "DELETE": Scope.ADMIN},
     "/v1/cluster/registrations": {"GET": Scope.SERVICE_READ, "PUT": Scope.SERVICE_WRITE},
     "/v1/cluster/registrations/<path:service_id>": {"DELETE": Scope.SERVICE_WRITE},
+    "/v1/cluster/lost-services/<path:name>": {"DELETE": Scope.SERVICE_WRITE},
     "/v1/cluster/maintenance/<path:service_id>": {"PUT": Scope.SERVICE_WRITE},
     "/v1/cluster/heartbeats/<path:service_id>": {"PUT": Scope.SERVICE_WRITE},
     "/v1/peers": {"GET": Scope.PEERS_READ, "POST": Scope.PEERS_WRITE},

@@ -17,7 +17,7 @@ RELEASES = [release for release in read_recordings() if release != "0.1.0-build1
 """The first build cannot be part of a current cluster."""
 NEVER_DECODED = {"RefusalAnswer", "Options", "WaitResult"}
 """The client reads error responses without a type, and builds the other two itself."""
-UNRELEASED = set()
+UNRELEASED = {"RetiredServiceAnswer"}
 """The types that are newer than the last recording. Only a new route or a new optional field may use them."""
 
 

@@ -90,7 +90,7 @@ ADVICE: Final[dict[str, str]] = {
     Kind.SERVICE_DOWN: "Run `shoal services {service}` to see the failing checks.",
     Kind.SERVICE_LOST: (
         "See `shoal history {service}`, and start the service again. "
-        "If it is gone for good, run `shoal services deregister {service}` on an agent in its datacenter."
+        "If it is gone for good, run `shoal services retire {service}` on an agent in its datacenter."
     ),
     Kind.SERVICE_DEGRADED: "Run `shoal services {service}` to see the failing checks.",
     Kind.NODE_CHECK_FAILING: "See `shoal history {member}`. A node check counts for every service on its node.",

@@ -8,7 +8,7 @@ const PLAIN_NAME = /^[a-z0-9][\w.~-]*$/;
 
 /** Say what happened to a lost service and what to do, given its verdict. */
 export function lossNotice({ id, datacenter, summary, lostAt }) {
-  const command = `shoal services deregister ${PLAIN_NAME.test(id) ? id : "NAME"}`;
+  const command = `shoal services retire ${PLAIN_NAME.test(id) ? id : "NAME"}`;
   return make(
     "div", { class: "loss" },
     make("div", {}, summary, " That was at ", make("time", {}, timestamp(lostAt)), "."),

@@ -18,6 +18,7 @@ from shoal.node.clock import unix_ms
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.expectation import Where
 from shoal.protocol.catalog.fields import Fields
+from shoal.protocol.catalog.loss import Reaping, reaping_key
 from shoal.protocol.license.cluster_token import issue_token
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.status import Status
@@ -136,6 +137,9 @@ async def ask(name: str, path: str, method: str, body: object = None, recorder: 
         target = path.replace("<token_id>", (await view.join_tokens.create())[1].id)
     if path.startswith("/v1/cluster/expectations/"):
         await view.expectations.put("web", Where.NEVER)
+    if path.startswith("/v1/cluster/lost-services/"):
+        view.publish(2, reaping_key("db"), Reaping("db", "db", unix_ms(), frozenset()).encode())
+        target = target.replace("web", "db")
     if path.startswith("/v1/cluster/heartbeats/"):
         await view.services.register_check(CheckDefinition("beat", "beat", service_id="web", ttl_s=10.0))
     if path.startswith("/v1/cluster/queries/"):

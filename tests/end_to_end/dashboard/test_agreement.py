@@ -171,7 +171,7 @@ def test_lost_service_is_down_until_it_returns(page: Page, cluster: Cluster) -> 
     n1, _, n3, _ = cluster.agents
     crash_program(cluster, "db", datacenter="dc2")
     page.open(f"{n1.url}/ui/")
-    explanation = ("whose program ended with an error", "shoal services deregister db")
+    explanation = ("whose program ended with an error", "shoal services retire db")
     expect_text(page, ".finding[data-kind=service-lost]", *explanation)
     expect_counts(page, n1, down=1)
     expect(page, f"{NAMES}, {STATES}", ["db in dc2", "down"])

@@ -54,6 +54,14 @@ async def test_service_is_registered_kept_alive_and_removed():
         assert await run("services --json") == []
 
 
+async def test_service_that_is_not_lost_cannot_be_retired():
+    async with agent() as (client, run):
+        await client.register("web", 80)
+        for name in ("web", "unknown", "../registrations/web"):
+            assert "is not lost" in await run(f"services retire {name}", 1)
+        assert [one["id"] for one in (await client.registrations())["registrations"]] == ["web"]
+
+
 async def test_service_name_in_place_of_an_id_shows_the_ids():
     async with agent() as (client, run):
         await client.register("web", 80, id="web-2")

@@ -144,6 +144,21 @@ async def test_operator_deregisters_a_lost_service_on_any_agent(cluster, lose, t
     await _expect(cluster)
 
 
+@both_losses
+@simulated(nodes=3)
+async def test_retirement_keeps_the_agents_own_instance_in_maintenance(cluster, lose):
+    n1, _, n3 = cluster.machines
+    await n1.node.register("db")
+    await n1.node.set_service_maintenance("db", enabled=True)
+    await lose(n3)
+    await _expect(cluster, "db")
+    assert "`shoal services retire db`" in (await n1.status())["findings"][0]["advice"]
+    assert (await n1.http("/v1/cluster/lost-services/db", "DELETE")).json() == {"retired": "db"}
+    await _expect(cluster)
+    assert (await n1.http("/v1/cluster/lost-services/db", "DELETE")).status == 404
+    assert n1.node.services.service("db")
+
+
 @simulated(nodes=3)
 async def test_service_can_be_lost_again_after_it_was_dismissed(cluster):
     n1, _, n3 = cluster.machines
