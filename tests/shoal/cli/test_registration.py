@@ -81,7 +81,7 @@ async def test_list_shows_all_services_unless_one_has_that_name(word):
         assert await run(f"services {word} --tag v1 --json") == []
 
 
-@pytest.mark.parametrize("name", ["register", "deregister", "heartbeat"])
+@pytest.mark.parametrize("name", ["register", "deregister", "retire", "heartbeat"])
 async def test_subcommand_name_alone_lists_that_service(name):
     async with agent() as (_, run):
         await run(f"services --tag register --json register {name} --port 80")
