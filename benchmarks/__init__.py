@@ -10,6 +10,7 @@
     python -m benchmarks journal   the time to search a full journal
     python -m benchmarks startup   the start of an agent and of `shoal members`, beside an earlier release
     python -m benchmarks simulator the speed of `shoal.testing.simulate`, and its times beside real agents
+    python -m benchmarks stalls    a seeded search for single requests that stall the event loop
     python -m benchmarks micro     individual components
     python -m benchmarks check     regressions against baseline.json
 

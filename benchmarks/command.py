@@ -21,6 +21,7 @@ COMMANDS = {
     "status": ("shoal.benchmarks.status:command", "Measure how long `shoal status` takes in a real cluster."),
     "startup": ("shoal.benchmarks.startup:command", "Compare startup and HTTP costs with an earlier release."),
     "simulator": ("shoal.benchmarks.simulator.command:command", "Measure the speed and accuracy of simulations."),
+    "stalls": ("shoal.benchmarks.stalls.command:command", "Search for requests that stall the event loop."),
     "micro": ("shoal.benchmarks.micro.command:command", "Measure individual components of a node."),
     "check": ("shoal.benchmarks.check.command:command", "Check for performance regressions against a baseline."),
 }
