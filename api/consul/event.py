@@ -121,10 +121,11 @@ def _serialize(event: UserEvent) -> ConsulEvent:
 
 def _explain_filters(**filters: str | None) -> str:
     """Return Consul's message for the first malformed expression, or an empty string if there is none."""
+    spent = TimeSpent()
     for kind, expression in filters.items():
         try:
             if expression:
-                Regexp(expression, TimeSpent())
+                Regexp(expression, spent)
         except BadRegexp as error:
             _, marker, reason = str(error).partition("error parsing regexp")
             return f"Invalid {kind} filter: {marker + reason or error}"

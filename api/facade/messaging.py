@@ -2,7 +2,7 @@
 
 from shoal.node.messaging.asking import RunningQuery
 from shoal.node.messaging.direct import Inbox, InboxEntry
-from shoal.node.messaging.filters import compile_pattern
+from shoal.node.messaging.filters import check_tag_count, compile_pattern
 from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX, PendingQuery, Responder
 from shoal.node.messaging.subscription import Subscription
 from shoal.node.messaging.values import (
@@ -16,5 +16,6 @@ from shoal.protocol.wire.user_event import EVENT_PAYLOAD_SIZE_MAX
 
 __all__ = [
     "EVENT_PAYLOAD_SIZE_MAX", "RESERVED_QUERY_PREFIX", "Inbox", "InboxEntry", "Message", "PendingQuery", "QueryAck",
-    "QueryResponse", "QuerySummary", "Responder", "RunningQuery", "Subscription", "UserEvent", "compile_pattern",
+    "QueryResponse", "QuerySummary", "Responder", "RunningQuery", "Subscription", "UserEvent", "check_tag_count",
+    "compile_pattern",
 ]  # fmt: skip

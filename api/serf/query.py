@@ -8,7 +8,14 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import InvalidRequest
-from shoal.api.facade.messaging import RESERVED_QUERY_PREFIX, QueryAck, QueryResponse, RunningQuery, compile_pattern
+from shoal.api.facade.messaging import (
+    RESERVED_QUERY_PREFIX,
+    QueryAck,
+    QueryResponse,
+    RunningQuery,
+    check_tag_count,
+    compile_pattern,
+)
 from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.connection import Connection
 from shoal.api.serf.framing import Fields, Record
@@ -48,9 +55,11 @@ def _start(facade: Facade, request: Fields) -> RunningQuery | None:
     timeout_s = request.integer("Timeout") / 1e9
     if name.startswith(RESERVED_QUERY_PREFIX) and (name != PING or payload):
         raise Rejected(f"Queries cannot contain the '{RESERVED_QUERY_PREFIX}' prefix")
+    check_tag_count(len(tags))
+    spent = TimeSpent()
     try:
         for pattern in tags.values():
-            compile_pattern("tag", pattern, TimeSpent())
+            compile_pattern("tag", pattern, spent)
     except InvalidRequest as error:
         _log.warning("a query was not sent to any member: %s", error)
         return None

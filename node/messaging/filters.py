@@ -40,13 +40,18 @@ def build_filter(
     return EventFilter(names, pairs, *patterns)
 
 
+def check_tag_count(count: int) -> None:
+    """Raise InvalidRequest if a filter has too many tag patterns."""
+    if count > TAG_PATTERNS_MAX:
+        raise InvalidRequest(f"too many tag filters: {count} (the limit is {TAG_PATTERNS_MAX})")
+
+
 class Matcher:
     """A compiled filter. Its matches share one time budget; once that is spent they raise `SlowRegexp`."""
 
     def __init__(self, filter: EventFilter) -> None:
         """Compile a filter. Raise InvalidRequest if a pattern is malformed, too large or needs RE2."""
-        if len(filter.tags) > TAG_PATTERNS_MAX:
-            raise InvalidRequest(f"too many tag filters: {len(filter.tags)} (the limit is {TAG_PATTERNS_MAX})")
+        check_tag_count(len(filter.tags))
         spent = TimeSpent()
         self._filter = filter
         self._names = frozenset(filter.nodes)

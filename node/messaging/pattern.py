@@ -18,7 +18,10 @@ DEPTH_MAX = 16
 """Nested groups."""
 STEPS_MAX = 1_000
 """The size of a pattern once its counted repetitions are expanded."""
+CLASS_WIDTH_MAX = 4 << 16
+"""The total width of the ranges in one class, below U+10000. `re` visits each character, and ranges may overlap."""
 
+_WIDE_RANGE = re.compile(r"(?=(.)-([^\x00-\xff]))", re.DOTALL)
 _CHARACTER = r"(?:\\[!-/:-@\[-`{-~nrt]|[^\\\[\]])"
 _ATOM = re.compile(rf"\\[dDwWsSbAz]|\[\^?+(?:\\[dDwWs]|{_CHARACTER}(?:-{_CHARACTER})?+)++\]|(?![()|*+?{{]){_CHARACTER}")
 _REPEAT = re.compile(r"(?:([*+?])|\{(0|[1-9][0-9]{0,2})(,(?:0|[1-9][0-9]{0,2})?)?\})\??")
@@ -110,10 +113,13 @@ class Pattern:
         found = _ATOM.match(self._text, self._position)
         if found is None or re.search(r"--|&&|~~|\|\|", found[0]):  # Python reserves these for set operations
             raise BadRegexp(f"unsupported syntax at {self._text[self._position :][:8]!r}")
+        if _class_width(found[0]) > CLASS_WIDTH_MAX:
+            raise BadRegexp("a class is too large")
         self._position = found.end()
         source = _PYTHON.get(found[0]) or re.sub(r"\\.", lambda m: _SPACE if m[0] == r"\s" else m[0], found[0])
         try:
-            atom = re.compile(source, self._flags)
+            with self._spent.compiling():  # a class with a wide range takes milliseconds
+                atom = re.compile(source, self._flags)
         except re.error as error:
             raise BadRegexp(error.msg) from None
         return lambda after: self._add(atom, [after])
@@ -140,3 +146,7 @@ class Pattern:
             return state
 
         return build
+
+
+def _class_width(atom: str) -> int:
+    return sum(max(0, min(ord(last), 0xFFFF) - ord(first)) for first, last in _WIDE_RANGE.findall(atom))

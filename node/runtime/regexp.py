@@ -5,11 +5,18 @@ also answers probes. RE2 is a C++ library and therefore an optional extra; witho
 
 Linear time can still be slow, since a large expression takes tens of microseconds per character. So there are limits on
 both the size of an expression and the total matching time per listing.
+
+Compiling can be slow too, and RE2 checks its memory limit only after parsing: each `(?i)\\pL` takes half a millisecond
+and 20 KiB to parse, and some steps are quadratic. The text is therefore measured before RE2 sees it. Those limits are
+far above anything that would fit in `STEP_COUNT_MAX`, short of padding, and keep one compilation to about 0.1 s.
 """
 
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from time import thread_time
-from typing import Final
+from typing import Any, Final
 
 from shoal.protocol.catalog.text import quote
 
@@ -21,13 +28,34 @@ MEMORY_MAX: Final = 256 << 10
 """Bytes for one expression, compiled and running. RE2's module caches the last 128."""
 LISTING_S_MAX: Final = 0.25
 """Seconds that the expressions of one filter may take in total: half of the shortest probe timeout."""
+COMPILING_S_MAX: Final = 0.1
+"""Seconds after which no further expression of a filter is compiled. An ordinary one takes under a millisecond."""
+
+TEXT_LENGTH_MAX: Final = 64 << 10
+"""Characters. A list of thousands of similar host names still compiles to few instructions."""
+OPERATORS_MAX: Final = 2_048
+"""Groups, classes, repetitions and escapes with a letter. Nearly every one takes an instruction."""
+GROUP_COPIES_MAX: Final = 8 << 20
+"""Groups times characters. The parser copies the contents of a group once for each group around it."""
+UNICODE_CLASSES_MAX: Final = 128
+REPETITIONS_MAX: Final = 50_000
+"""The sum of the counts in braces, each of which RE2 expands."""
+TRIAL_MEMORY_MAX: Final = 96 << 10
+"""Bytes for a trial compilation: about 8,000 instructions. The time to optimize a program grows with the square of its
+size, so an oversized one must fail before that step."""
 
 PACKAGE_MISSING: Final = "the matches operator needs google-re2, which is not installed: pip install google-re2"
 TOO_LARGE: Final = "error parsing regexp: expression too large"
+TOO_COMPLEX: Final = "the expressions of this filter take too long to compile"
 TOO_SLOW: Final = (
     f"the matches operator took more than {LISTING_S_MAX} s on this list: use a shorter expression or `contains`"
 )
 
+_TOKEN: Final = re.compile(
+    r"""(?P<unicode>\\[pP]) | \\x\{ | \\[a-zA-Z] | (?P<literal>\\.)
+    | \{(?:[0-9]{1,4},)?(?P<count>[0-9]{1,4}),?\} | \(\?? | [\[*+?]""",
+    re.VERBOSE | re.DOTALL,
+)
 _GO_MESSAGES: Final = (
     ("invalid escape sequence", "invalid escape sequence"),
     ("invalid character class range", "invalid character class range"),
@@ -63,6 +91,19 @@ class TimeSpent:
     """The CPU time that all expressions of one filter have used. A stall of the process must not reject a filter."""
 
     total_s: float = 0.0
+    """For matching."""
+    compiling_s: float = 0.0
+
+    @contextmanager
+    def compiling(self) -> Iterator[None]:
+        """Count a block as compilation. Raise BadRegexp instead if the time for that is used up."""
+        if self.compiling_s > COMPILING_S_MAX:
+            raise BadRegexp(TOO_COMPLEX)
+        begun = thread_time()
+        try:
+            yield
+        finally:
+            self.compiling_s += thread_time() - begun
 
 
 class Regexp:
@@ -78,12 +119,22 @@ class Regexp:
             import re2  # imported on first use, because it takes 2.6 MiB
         except ImportError:
             raise MissingRe2(PACKAGE_MISSING) from None
-        options = re2.Options()
-        options.log_errors = False
-        options.max_mem = MEMORY_MAX
+
+        def compile_within(size: int) -> Any:
+            options = re2.Options()
+            options.log_errors = False
+            options.max_mem = size
+            return re2.compile(text.encode(errors="replace"), options)
+
         prefix = f"Failed to compile regular expression {quote(text)}"
+        if _is_too_large(text):
+            raise BadRegexp(f"{prefix}: {TOO_LARGE}")
+        may_be_oversized = len(text) > STEP_COUNT_MAX or "{" in text
         try:
-            self._compiled = re2.compile(text.encode(errors="replace"), options)
+            with spent.compiling():
+                if may_be_oversized:
+                    compile_within(TRIAL_MEMORY_MAX)
+                self._compiled = compile_within(MEMORY_MAX)
         except re2.error as error:
             raise BadRegexp(f"{prefix}: {_go_message(error)}") from None
         if self._compiled.programsize > STEP_COUNT_MAX:
@@ -102,6 +153,18 @@ class Regexp:
         found = self._compiled.search(text.encode(errors="replace"))
         self._spent.total_s += thread_time() - begun
         return found is not None
+
+
+def _is_too_large(text: str) -> bool:
+    """Return whether a text exceeds a limit. The counts ignore context, such as brackets, so they may be too high."""
+    if len(text) > TEXT_LENGTH_MAX or text.count("(") * len(text) > GROUP_COPIES_MAX:
+        return True
+    operators = [token for token in _TOKEN.finditer(text) if not token["literal"]]
+    return (
+        len(operators) > OPERATORS_MAX
+        or sum(1 for token in operators if token["unicode"]) > UNICODE_CLASSES_MAX
+        or sum(int(token["count"] or 0) for token in operators) > REPETITIONS_MAX
+    )
 
 
 def _go_message(wrong: Exception) -> str:

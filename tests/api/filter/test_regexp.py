@@ -63,10 +63,55 @@ def test_regexp_time_budget_is_per_request(monkeypatch: pytest.MonkeyPatch) -> N
 @needs_re2
 def test_regexps_in_one_filter_share_a_time_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     """A single filter can hold forty."""
+    keep = read_filter("Node matches x or not (Node matches y and Node matches z)", NODE)
     clock = iter(range(100))
     monkeypatch.setattr("shoal.node.runtime.regexp.thread_time", lambda: next(clock))
     with pytest.raises(Problem):
-        read_filter("Node matches x or not (Node matches y and Node matches z)", NODE)({"Node": "n1"})
+        keep({"Node": "n1"})
+
+
+@needs_re2
+def test_regexps_in_one_filter_share_a_budget_for_compiling(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = iter(range(100))
+    monkeypatch.setattr("shoal.node.runtime.regexp.thread_time", lambda: next(clock))
+    with pytest.raises(Problem, match="too long to compile"):
+        read_filter("Node matches x or Node matches y", NODE)
+
+
+EXPENSIVE = {
+    "Unicode classes": "(?i)" + r"\pL" * 10_000,
+    "Unicode classes that fit in an event": "(?i)" + r"\P{L}" * 800,
+    "classes after a quoted backslash": r"\Q\\E" + r"\pL" * 300,
+    "length": "." * 100_000,
+    "operators": "a?" * 8_000,
+    "unclosed POSIX classes": "[" + "[:" * 30_000,
+    "repetitions": "a{0,1000}b" * 400,
+    "nested groups": ("." * 25 + "(?:") * 1_000 + ")" * 1_000,
+}
+
+
+@needs_re2
+@pytest.mark.parametrize("kind", EXPENSIVE)
+def test_expensive_regexp_is_rejected_before_it_is_compiled(monkeypatch: pytest.MonkeyPatch, kind: str) -> None:
+    monkeypatch.setattr("re2.compile", lambda *_: pytest.fail("it was compiled"))
+    with pytest.raises(BadRegexp, match="expression too large"):
+        Regexp(EXPENSIVE[kind], TimeSpent())
+
+
+@needs_re2
+@pytest.mark.parametrize(
+    ("text", "searched"),
+    [
+        pytest.param("|".join(rf"n{number:04}\.example" for number in range(100)), "n0099.example", id="escapes"),
+        pytest.param("|".join(f"node-{number:04}" for number in range(6_000)), "node-5999", id="names"),
+        pytest.param(r"^[\pL\pN]{1,}$", "\u00e91", id="classes"),
+        pytest.param(r"\x{9999}" * 100, "\u9999" * 100, id="code points"),
+        pytest.param(r"\\p" * 200, r"\p" * 200, id="backslashes"),
+        pytest.param("a{0,700}", "a", id="repetition"),
+    ],
+)
+def test_long_regexp_with_a_small_program_is_accepted(text: str, searched: str) -> None:
+    assert Regexp(text, TimeSpent()).is_in(searched)
 
 
 @pytest.mark.slow

@@ -43,3 +43,14 @@ def test_nested_repetition_does_not_backtrack():
 def test_matching_stops_when_the_time_is_spent():
     with pytest.raises(SlowRegexp):
         Pattern("a", TimeSpent(2 * LISTING_S_MAX)).is_in("a")
+
+
+def test_a_class_of_many_wide_ranges_is_rejected():
+    assert Pattern("[\u4e00-\u9fa5\u3040-\u30ff]", TimeSpent()).is_in("\u4e01")
+    with pytest.raises(BadRegexp, match="too large"):
+        Pattern("[" + "a-\uffff" * 300 + "]", TimeSpent())
+
+
+def test_compiling_has_a_time_budget():
+    with pytest.raises(BadRegexp, match="too long to compile"):
+        Pattern("a", TimeSpent(compiling_s=1.0))
