@@ -15,11 +15,17 @@ from shoal.api.serf.framing import Fields, Record
 from shoal.node.runtime.regexp import SlowRegexp, TimeSpent
 from shoal.node.runtime.scheduler import Steps, run_job
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import truncate
 from shoal.protocol.status import Status
 
 JOIN_TIMEOUT_S: Final = 8.0
 FIRE_WAIT_S: Final = 8.0
 """How long an event waits under backpressure. Both limits are below the 10 s after which Serf's Go client gives up."""
+JOIN_ADDRESSES_MAX: Final = 16_384
+"""More than the largest cluster has members. A request could hold 131,072."""
+JOIN_ERRORS_MAX: Final = 32
+JOIN_ERROR_LENGTH_MAX: Final = 1_024
+"""How many reasons a failed join lists, and the characters of each."""
 SERF_VERSIONS: Final = {
     "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 5,
 }  # fmt: skip
@@ -91,10 +97,16 @@ async def members(facade: Facade, request: Fields) -> Record:
 
 async def join(facade: Facade, request: Fields) -> Record:
     """Join through the addresses in `Existing`. It is an error only if none of them responds."""
-    addresses = [seed.rpartition("/")[2] for seed in request.texts("Existing")]  # Serf allows NAME/ADDRESS
+    seeds = request.texts("Existing")
+    if len(seeds) > JOIN_ADDRESSES_MAX:
+        raise Rejected(f"too many addresses: {len(seeds)} (the limit is {JOIN_ADDRESSES_MAX})")
+    addresses = [seed.rpartition("/")[2] for seed in seeds]  # Serf allows NAME/ADDRESS
     report = await facade.cluster.join(addresses, JOIN_TIMEOUT_S)
     if report.errors and not report.answered:
-        raise Rejected("; ".join(report.errors))
+        reasons = [truncate(reason, JOIN_ERROR_LENGTH_MAX) for reason in report.errors[:JOIN_ERRORS_MAX]]
+        if omitted_count := len(report.errors) - len(reasons):
+            reasons.append(f"and {omitted_count} more")
+        raise Rejected("; ".join(reasons))
     return {"Num": report.answered}
 
 

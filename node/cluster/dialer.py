@@ -145,6 +145,9 @@ class Dialer:
             try:
                 attempt = await self.try_name(seed, await self.resolve(seed))
             except InvalidRequest as error:
+                await (
+                    trio.lowlevel.checkpoint()
+                )  # a malformed seed fails without waiting, and a list may have thousands
                 return Attempt(reason=str(error))
             if attempt.refusal is None or attempt.refusal.finality > Finality.WATCHED or count == CLEAR_REFUSALS_MAX:
                 break

@@ -49,6 +49,20 @@ async def test_a_join_fails_only_if_nobody_responds(autojump_clock, node):
         assert "n4" in await statuses(client)
 
 
+async def test_a_join_and_its_error_are_bounded(autojump_clock, node):
+    async with connect(node) as client:
+        assert "too many addresses" in await client.call("join", {"Existing": ["a:b"] * 50_000})
+        assert await client.read() == {"Num": 0}
+        assert (await client.call("join", {"Existing": ["a:b"] * 100})).endswith("; and 68 more")
+        assert await client.read() == {"Num": 0}
+
+
+async def test_a_query_with_too_many_filters_compiles_none(autojump_clock, node):
+    filters = {f"tag{number}": "(" for number in range(33)}
+    async with connect(node) as client:
+        assert "too many tag filters" in await client.call("query", {"Name": "load", "FilterTags": filters})
+
+
 async def test_a_join_accepts_a_name_before_the_address(autojump_clock, node):
     async with connect(node) as client:
         assert await client.get("join", {"Existing": [f"n4/{member_address(4)}"]}) == {"Num": 1}
