@@ -7,15 +7,15 @@ services of different teams, so it is rejected before any handler or cache sees 
 
 import json
 import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import unquote_to_bytes
 
 import msgspec
 
 from shoal.api.consul.handlers import failed
+from shoal.api.http.body import validate_definition
 from shoal.api.http.request import Request, find_bad_escape
 from shoal.api.http.responses import is_native
 from shoal.node.runtime.decoding import EncodingError, decode_text
@@ -23,6 +23,8 @@ from shoal.protocol.catalog.fields import Fields, Undecoded, kind_of
 from shoal.protocol.catalog.registration import NAMESPACE, PARTITION, PEER, SAMENESS_GROUP, Unsupported
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
+
+T = TypeVar("T")
 
 LOGGED_KEYS_MAX: Final = 16
 """How many ignored keys one log line lists."""
@@ -98,22 +100,33 @@ def path_parameter(value: str, request: Request, missing: str = "") -> str:
     return value
 
 
-@contextmanager
-def body_fields(request: Request) -> Iterator[Fields]:
-    """Decode the body as JSON regardless of its Content-Type. On exit, log the keys that were not read.
+async def read_fields(request: Request, read: Callable[[Fields], T]) -> T:
+    """Decode the body as JSON regardless of its Content-Type, pass it to `read`, and log the keys that were not read.
+
+    `read` may run in a worker thread, so it must not use the node's state.
 
     Raises:
         InvalidRequest: if the body is not a JSON object.
     """
-    fields = _read_fields(request.body)
-    yield fields
-    if ignored := {str(key): key.reason for key in fields.ignored()}:
-        listed = islice(ignored.items(), LOGGED_KEYS_MAX)
-        names = ", ".join(f"{quote(key)} ({reason})" if reason else quote(key) for key, reason in listed)
-        if len(ignored) > LOGGED_KEYS_MAX:
-            names += f" and {len(ignored) - LOGGED_KEYS_MAX} more"
+
+    def read_all() -> tuple[T, str]:
+        fields = _read_fields(request.body)
+        return read(fields), _list_ignored(fields)
+
+    result, ignored = await validate_definition(request, read_all)
+    if ignored:
         route = request.rule.partition("<")[0]
-        _log.warning("ignored keys in the body of a request to %s: %s", route, names)
+        _log.warning("ignored keys in the body of a request to %s: %s", route, ignored)
+    return result
+
+
+def _list_ignored(fields: Fields) -> str:
+    ignored = {str(key): key.reason for key in fields.ignored()}
+    listed = islice(ignored.items(), LOGGED_KEYS_MAX)
+    names = ", ".join(f"{quote(key)} ({reason})" if reason else quote(key) for key, reason in listed)
+    if len(ignored) > LOGGED_KEYS_MAX:
+        names += f" and {len(ignored) - LOGGED_KEYS_MAX} more"
+    return names
 
 
 def _read_fields(body: bytes) -> Fields:

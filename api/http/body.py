@@ -1,17 +1,28 @@
 """JSON request and response bodies for Shoal's own routes. The request's Content-Type is ignored."""
 
 import re
+from collections.abc import Callable
 from typing import Final, TypeVar
 
 import msgspec
+import trio
 
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.node.runtime.decoding import EncodingError, decode_text
+from shoal.node.runtime.host import run_in_thread
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.escape import truncate
 
 T = TypeVar("T", bound=msgspec.Struct)
+R = TypeVar("R")
+
+ERROR_LENGTH_MAX: Final = 512
+"""Characters of the decoder's message, which quotes an unknown key or value in full."""
+INLINE_SIZE_MAX: Final = 4 << 10
+"""The largest definition that is validated on the event loop. It can hold 300 checks, which take about 50 ms."""
+_validating: Final[trio.lowlevel.RunVar[trio.CapacityLimiter]] = trio.lowlevel.RunVar("shoal-validating")
 
 JSON_TYPES: Final = {
     "str": "string",
@@ -63,12 +74,26 @@ def read_body(request: Request, wanted: type[T], empty: T | None = None) -> T:
     try:
         return msgspec.json.decode(body, type=wanted)
     except msgspec.ValidationError as error:
-        found = use_json_types(str(error))
+        found = truncate(use_json_types(str(error)), ERROR_LENGTH_MAX)
         raise InvalidRequest(f"invalid request body: {found[:1].lower()}{found[1:]}") from None
     except msgspec.DecodeError:  # its message is about the parser, and sometimes wrong: "\ud800" is called truncated
         raise InvalidRequest("the body is not JSON") from None
     except RecursionError:
         raise InvalidRequest("the body is nested too deeply") from None
+
+
+async def validate_definition(request: Request, read: Callable[[], R]) -> R:
+    """Call a function that decodes and validates the body, in a worker thread if the body is large.
+
+    A body may define thousands of checks, which take up to a second. The interpreter interrupts a thread every few
+    milliseconds, so the node keeps answering probes. Large bodies take turns, which also bounds their memory.
+    `read` must not use the node's state.
+    """
+    if len(request.body) <= INLINE_SIZE_MAX:
+        return read()
+    limiter = _validating.get(trio.CapacityLimiter(1))
+    _validating.set(limiter)
+    return await run_in_thread(read, limiter=limiter)
 
 
 def secret_response(request: Request, value: object) -> Response:

@@ -7,7 +7,7 @@ import msgspec
 from shoal.api.facade.definition import read_definition
 from shoal.api.facade.service_health import NodeChecks
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.body import json_response, read_body
+from shoal.api.http.body import json_response, read_body, validate_definition
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
@@ -68,7 +68,9 @@ class RegistrationRoutes(Handlers):
 
         A check that runs a program requires an admin token, even without `--acl`.
         """
-        service, checks, warnings = read_definition(msgspec.to_builtins(read_body(request, ServiceRegistration)))
+        service, checks, warnings = await validate_definition(
+            request, lambda: read_definition(msgspec.to_builtins(read_body(request, ServiceRegistration)))
+        )
         if any(check.runs_programs for check in checks):
             self._access.require(Scope.ADMIN, request)
         await self._facade.services.register_service(service, checks, replace_checks=True, token_id=request.token_id)

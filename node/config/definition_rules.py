@@ -5,7 +5,7 @@ a unit and parts that contradict each other are errors. Any other key without ef
 an error would keep the agent from starting.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -15,7 +15,7 @@ from shoal.node.config.duplicate_keys import Repeated, collect, occurrences
 from shoal.node.config.suggestion import describe_unknown, find_typo, suggest
 from shoal.protocol.catalog.bounds import PORT_MAX
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, format_duration
-from shoal.protocol.catalog.fields import Fields, Undecoded, fold_key, kind_of
+from shoal.protocol.catalog.fields import PARTS_MAX, Fields, Undecoded, fold_key, kind_of
 from shoal.protocol.catalog.registration import (
     ABSENT_KINDS,
     CHECK_FIELDS,
@@ -32,6 +32,10 @@ from shoal.protocol.error import InvalidRequest
 
 NANOSECONDS_MIN: Final = SECOND // 10
 """A smaller number in JSON or HCL was meant as seconds or milliseconds. A larger one is read as the routes read it."""
+UNKNOWN_KEYS_MAX: Final = 32
+"""Unknown keys of one definition that are compared with the known ones, which takes up to milliseconds for each."""
+WARNINGS_MAX: Final = 100
+"""Warnings about one definition. A response lists them."""
 
 _DURATIONS: Final = ("interval", "timeout", "ttl", "deregister_critical_service_after")
 _COUNTS: Final = ("success_before_passing", "failures_before_warning", "failures_before_critical")
@@ -72,8 +76,17 @@ class DefinitionRules:
     """
 
     def __init__(self, warn: Callable[[str], None], *, is_toml: bool) -> None:
-        self._warn = warn
+        self._report = warn
         self._is_toml = is_toml
+        self._warning_count = 0
+        self._unknown_count = 0
+
+    def _warn(self, warning: str) -> None:
+        self._warning_count += 1
+        if self._warning_count <= WARNINGS_MAX:
+            self._report(warning)
+        elif self._warning_count == WARNINGS_MAX + 1:
+            self._report("further warnings are omitted")
 
     def service(self, given: Mapping[str, Any]) -> dict[str, Any]:
         """Return a service, with all of its checks in `checks`."""
@@ -83,6 +96,8 @@ class DefinitionRules:
             is_empty = not any(check.values())
             if not is_empty:
                 checks.append(check)
+        if len(checks) > PARTS_MAX:
+            raise Undecoded(f"checks has too many objects: {len(checks)} (the limit is {PARTS_MAX})")
 
         service = {name: _single(name, values) for name, values in found.items()}
         if isinstance(service.get("meta"), dict):
@@ -204,7 +219,7 @@ class DefinitionRules:
         """Return the values of each known field, however it is spelled; `extras` are Consul's other fields."""
         known = {fold_key(name): name for name in names}
         unsupported = {fold_key(row.key): row for row in extras}
-        present = [key for key in given if fold_key(key) in known]
+        present = known.keys() & map(fold_key, given)
         found: dict[str, list[Any]] = {}
         for key, value in given.items():
             folded = fold_key(key)
@@ -212,18 +227,22 @@ class DefinitionRules:
                 if any(row.is_requested(Fields({key: one})) for one in occurrences(value)):
                     self._warn(f"ignored {quote(key)}: {row.reason}")
             elif folded not in known:
-                self._drop_unknown(key, list(known.values()), present)
+                self._drop_unknown(key, known.values(), present)
             elif values := [one for one in occurrences(value) if one is not None]:
                 found.setdefault(known[folded], []).extend(values)
         return found
 
-    def _drop_unknown(self, key: str, known: list[str], present: list[str]) -> None:
-        reject_typo("field", key, known, present)
+    def _drop_unknown(self, key: str, known: Collection[str], present: Collection[str]) -> None:
+        self._unknown_count += 1
+        is_compared = self._unknown_count <= UNKNOWN_KEYS_MAX
+        if is_compared:
+            reject_typo("field", key, known, present)
         if self._is_toml and (key in BY_KEY or key in ALIASES):
             raise InvalidRequest(f"{key} is a setting of the agent: move it above the first table of the file")
         if self._is_toml and fold_key(key) == "serviceid":
             raise InvalidRequest(describe_unknown("field", key, known))
-        self._warn(f"ignored the unknown field {quote(key)}{suggest(key, known)}")
+        suggestion = suggest(key, known) if is_compared else ""
+        self._warn(f"ignored the unknown field {quote(key)}{suggestion}")
 
 
 def reject_typo(what: str, key: str, known: Iterable[str], present: Iterable[str]) -> None:

@@ -6,7 +6,7 @@ from shoal.api.consul.answers import LocalChecks
 from shoal.api.consul.bodies import ConsulCheckBody, ConsulReportBody
 from shoal.api.consul.filters import CHECK, read_filter
 from shoal.api.consul.handlers import failed, is_pretty
-from shoal.api.consul.request import body_fields, path_parameter
+from shoal.api.consul.request import path_parameter, read_fields
 from shoal.api.consul.serialize import check_shape
 from shoal.api.facade.catalog import redact_checks
 from shoal.api.facade.tokens import Scope
@@ -19,6 +19,7 @@ from shoal.api.openapi.parameters import EXPRESSION, NOTE, PRETTY
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.check import CheckStatus, maintenance_id
 from shoal.protocol.catalog.definition import NotTtl
+from shoal.protocol.catalog.fields import Fields
 from shoal.protocol.catalog.registration import TENANCY, read_check, read_status, reject_unsupported
 from shoal.protocol.catalog.service import NoSuchService
 from shoal.protocol.catalog.text import quote
@@ -44,8 +45,7 @@ class CheckRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, body=ConsulCheckBody)
     async def register(self, request: Request) -> Response:
         """Register a check, or replace it."""
-        with body_fields(request) as fields:
-            check = read_check(fields)
+        check = await read_fields(request, read_check)
         try:
             await self._facade.services.register_check(check, token_id=request.token_id)
         except NoSuchService:
@@ -82,10 +82,7 @@ class CheckRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, body=ConsulReportBody)
     async def update(self, request: Request, check_id: str) -> Response:
         """Set a TTL check to the status in the body."""
-        with body_fields(request) as fields:
-            reject_unsupported(fields, TENANCY)
-            wanted = fields.text("status")
-            output = fields.text("output")
+        wanted, output = await read_fields(request, _read_report)
         status = read_status(wanted)
         if status is None:
             raise InvalidRequest(f"Invalid check status: '{escape(wanted[:80])}'")
@@ -98,3 +95,8 @@ class CheckRoutes(Handlers):
         except NotTtl:
             raise failed(f"CheckID {quote(check_id)} does not have associated TTL") from None
         return empty_response()
+
+
+def _read_report(fields: Fields) -> tuple[str, str]:
+    reject_unsupported(fields, TENANCY)
+    return fields.text("status"), fields.text("output")

@@ -7,7 +7,7 @@ from shoal.api.consul.bodies import ConsulServiceBody
 from shoal.api.consul.filters import NODE_SERVICE, read_filter
 from shoal.api.consul.handlers import failed, is_pretty
 from shoal.api.consul.query_options import read_wait_s
-from shoal.api.consul.request import body_fields, path_parameter
+from shoal.api.consul.request import path_parameter, read_fields
 from shoal.api.consul.serialize import hashed_service_shape, service_shape
 from shoal.api.facade.catalog import TopicWatch
 from shoal.api.facade.tokens import Scope
@@ -85,8 +85,7 @@ class ServiceRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, REPLACE_CHECKS, body=ConsulServiceBody)
     async def register(self, request: Request) -> Response:
         """Register a service with its checks, or replace it."""
-        with body_fields(request) as fields:
-            service, checks = read_service(fields, single_first=True)
+        service, checks = await read_fields(request, lambda fields: read_service(fields, single_first=True))
         replace_checks = request.query().switch("replace-existing-checks")
         await self._facade.services.register_service(
             service, checks, replace_checks=replace_checks, token_id=request.token_id

@@ -14,7 +14,7 @@ from uuid import UUID
 from shoal.api.consul.bodies import ConsulDeregistrationBody, ConsulPlaceBody, ConsulRegistrationBody
 from shoal.api.consul.handlers import failed, json_response
 from shoal.api.consul.query_options import check_datacenter, named_datacenter
-from shoal.api.consul.request import body_fields
+from shoal.api.consul.request import read_fields
 from shoal.api.facade import Coordinate
 from shoal.api.facade.errors import CatalogUnavailable, MemberNamed
 from shoal.api.facade.tokens import Scope
@@ -64,11 +64,14 @@ class ExternalRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulRegistrationBody, answer=bool)
     async def register(self, request: Request) -> Response:
         """Register an external node, with a service and checks if they are given."""
-        with body_fields(request) as fields:
+
+        def read(fields: Fields) -> tuple[ExternalNode, bool, Service | None, list[Check]]:
             reject_unsupported(fields, TENANCY)
-            datacenter = self._read_datacenter(request, fields)
-            node, replace_node = _read_external_node(fields, datacenter)
-            service, checks = _read_service_and_checks(fields, node.name)
+            node, replace_node = _read_external_node(fields, _named_datacenter(request, fields))
+            return node, replace_node, *_read_service_and_checks(fields, node.name)
+
+        node, replace_node, service, checks = await read_fields(request, read)
+        node = replace(node, datacenter=check_datacenter(self._facade.catalog, node.datacenter))
         named_services = {check.service_id for check in checks} - {"", service.id or service.name if service else ""}
         if named_services or not replace_node:
             require_sync(request, self._facade.catalog)
@@ -88,12 +91,13 @@ class ExternalRoutes(Handlers):
     @operation(Scope.SERVICE_WRITE, DC, PRETTY, body=ConsulDeregistrationBody, answer=bool)
     async def deregister(self, request: Request) -> Response:
         """Deregister an external node, or one of its services or checks. A failed member is marked as left."""
-        with body_fields(request) as fields:
+
+        def read(fields: Fields) -> tuple[str, str, str, str]:
             reject_unsupported(fields, TENANCY)
             node = _read_node(fields)
-            datacenter = _named_datacenter(request, fields)
-            service_id = fields.name("serviceid")
-            check_id = fields.name("checkid")
+            return node, _named_datacenter(request, fields), fields.name("serviceid"), fields.name("checkid")
+
+        node, datacenter, service_id, check_id = await read_fields(request, read)
         catalog = self._facade.catalog
         require_sync(request, catalog)
         has_nodes = bool(datacenter) and datacenter.lower() in catalog.external_datacenters()
@@ -117,11 +121,13 @@ class ExternalRoutes(Handlers):
 
         The request has no effect on an unknown node, or on a member, which computes its own coordinate.
         """
-        with body_fields(request) as fields:
+
+        def read(fields: Fields) -> tuple[str, str, Coordinate]:
             reject_unsupported(fields, OF_COORDINATE)
-            datacenter = self._read_datacenter(request, fields)
-            node = _read_node(fields)
-            coordinate = _read_coordinate(fields.part("coord"))
+            return _named_datacenter(request, fields), _read_node(fields), _read_coordinate(fields.part("coord"))
+
+        datacenter, node, coordinate = await read_fields(request, read)
+        datacenter = check_datacenter(self._facade.catalog, datacenter)
         require_sync(request, self._facade.catalog)
         await self._facade.external.place(node, coordinate, datacenter)
         return Response(b"", 200, HTML_TYPE)
@@ -129,10 +135,6 @@ class ExternalRoutes(Handlers):
     def _has_failed(self, node: str) -> bool:
         member = self._facade.members.named(node)
         return member is not None and member.status is Status.FAILED
-
-    def _read_datacenter(self, request: Request, fields: Fields) -> str:
-        """Return the datacenter that a request names, or else this node's."""
-        return check_datacenter(self._facade.catalog, _named_datacenter(request, fields))
 
 
 def _named_datacenter(request: Request, fields: Fields) -> str:
