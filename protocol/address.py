@@ -5,9 +5,12 @@ from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 
 from shoal.protocol.characters import is_printable
+from shoal.protocol.escape import truncate
 
 PORT_MAX = 65_535
 PORT_LENGTH_MAX = 5
+QUOTED_LENGTH_MAX = 300
+"""Characters of the input in an error message: enough for the longest host name and a port."""
 
 
 class Address(NamedTuple):
@@ -96,12 +99,12 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
     """
     host, port_text = _split(text.strip())
     if not host:
-        raise ValueError(f"{text!r} has no host")
+        raise ValueError(f"{_quote(text)} has no host")
     if not is_printable(host) or any(char in host for char in " /@?#"):
-        raise ValueError(f"{text!r} is not host:port")
+        raise ValueError(f"{_quote(text)} is not host:port")
     if not port_text:
         if default_port is None:
-            raise ValueError(f"{text!r} has no port: use host:port")
+            raise ValueError(f"{_quote(text)} has no port: use host:port")
         return host, default_port
     is_number = port_text.isascii() and port_text.isdigit() and len(port_text) <= PORT_LENGTH_MAX
     if not is_number or int(port_text) > PORT_MAX:
@@ -109,11 +112,15 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
     return host, int(port_text)
 
 
+def _quote(text: str) -> str:
+    return repr(truncate(text, QUOTED_LENGTH_MAX))
+
+
 def _split(text: str) -> tuple[str, str]:
     if text.startswith("["):
         host, bracket, rest = text[1:].partition("]")
         if not bracket or (rest and not rest.startswith(":")):
-            raise ValueError(f"{text!r} is not [address]:port")
+            raise ValueError(f"{_quote(text)} is not [address]:port")
         _check_ipv6(host, text)
         return host, rest[1:]
     if text.count(":") > 1:  # a bare IPv6 address
@@ -127,7 +134,7 @@ def _check_ipv6(host: str, text: str) -> None:
     try:
         IPv6Address(host)
     except ValueError:
-        raise ValueError(f"{text!r} is not host:port or [address]:port") from None
+        raise ValueError(f"{_quote(text)} is not host:port or [address]:port") from None
 
 
 def parse_address(text: str, default_port: int | None = None) -> Address:

@@ -9,6 +9,7 @@ import trio
 from shoal.api.facade.log import LOG_LEVELS, LogFollower, LogHistory, TextLine, attach_to_log
 from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.connection import Connection
+from shoal.protocol.catalog.text import shorten
 
 LEVELS: Final = {"ERR" if name == "error" else name.upper(): level for name, level in LOG_LEVELS.items()}
 
@@ -26,7 +27,7 @@ class SerfLine(TextLine):
 def parse_level(name: str) -> int:
     """Return the level for one of Serf's names, in any case."""
     if name.upper() not in LEVELS:
-        raise Rejected(f"Unknown log level: {name.upper()}")
+        raise Rejected(f"Unknown log level: {shorten(name).upper()}")
     return LEVELS[name.upper()]
 
 

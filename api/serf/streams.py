@@ -18,6 +18,8 @@ from shoal.api.serf.framing import Record
 
 PENDING_QUERIES_MAX: Final = 4_096
 """Queries per connection that `respond` can refer to. The oldest is declined to make way for a new one."""
+FILTER_ITEMS_MAX: Final = 16_384
+"""Every event is compared with each item of a stream's filter. A request could hold 500,000."""
 REPLAY_POLLS: Final = 20
 REPLAY_POLL_S: Final = 0.5
 """A node fetches the cluster's earlier events in the background after it joins, so a replay keeps looking for them."""
@@ -74,6 +76,8 @@ class EventStream:
         self._connection = connection
         self._seq = seq
         self._facade = facade
+        if filter.count(",") >= FILTER_ITEMS_MAX:
+            raise Rejected(f"Invalid event filter: it has more than {FILTER_ITEMS_MAX} items")
         try:
             self._selector = parse_selector(filter)
         except ValueError:

@@ -35,7 +35,7 @@ from shoal.protocol.catalog.check import (
     maintenance_check,
     maintenance_id,
 )
-from shoal.protocol.catalog.definition import CheckDefinition, NotTtl, check_definition, name_checks
+from shoal.protocol.catalog.definition import CheckDefinition, NotTtl, check_definition, name_each_check
 from shoal.protocol.catalog.duration import SECOND, format_duration
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service, name_service, service_key
@@ -168,12 +168,19 @@ class ServiceRegistry:
             InvalidRequest: a limit is exceeded, or a check runs a program without `enable_script_checks`.
         """
         named_service = name_service(service)
-        named_checks = name_checks(named_service, checks)
+        by_id = {}
+        for number, definition in enumerate(name_each_check(named_service, checks), 1):
+            by_id[definition.id] = definition
+            if number % STEPS_PER_ITERATION == 0:
+                await trio.lowlevel.checkpoint()
+        named_checks = list(by_id.values())
         self.check_scripts(named_checks)
         async with self._lock:
             edit = self._inventory.plan_service(
                 named_service, named_checks, replace_checks=replace_checks, token_id=token_id
             )
+            if len(named_checks) > STEPS_PER_ITERATION:
+                await trio.lowlevel.checkpoint()
             if await self._apply_if_permitted(edit):
                 self._restart_timers(named_checks)
 

@@ -1,6 +1,6 @@
 """Check definitions and their validation. `check` has the state that is published."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Self
 
@@ -177,18 +177,21 @@ def name_checks(service: Service, checks: Sequence[CheckDefinition]) -> list[Che
     Raises:
         InvalidRequest: one of them is invalid.
     """
-    ids = [f"service:{service.id}" + (f":{number}" if len(checks) > 1 else "") for number in range(1, len(checks) + 1)]
-    named = [
-        replace(
+    return list({definition.id: definition for definition in name_each_check(service, checks)}.values())
+
+
+def name_each_check(service: Service, checks: Sequence[CheckDefinition]) -> Iterator[CheckDefinition]:
+    """Like `name_checks`, one check at a time, and including those with the same ID."""
+    for number, definition in enumerate(checks, 1):
+        suffix = f":{number}" if len(checks) > 1 else ""
+        named = replace(
             definition,
-            id=definition.id or id,
+            id=definition.id or f"service:{service.id}{suffix}",
             name=definition.name or f"Service '{service.name}' check",
             notes=clip_text(definition.notes),
             service_id=service.id,
         )
-        for id, definition in zip(ids, checks, strict=True)
-    ]
-    return list({definition.id: check_definition(definition) for definition in named}.values())
+        yield check_definition(named)
 
 
 def check_definition(definition: CheckDefinition) -> CheckDefinition:

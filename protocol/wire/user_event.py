@@ -1,7 +1,7 @@
 """The encoding of user events inside the segments that carry them. See `segment`."""
 
 from collections.abc import Sequence
-from dataclasses import astuple, dataclass
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from shoal.protocol.error import MalformedMessage
@@ -65,11 +65,16 @@ def encode_event(event: EventBody) -> bytes:
         MalformedMessage: receivers would reject the event. The text says which limit it exceeds.
     """
     try:
-        fields = (*event[:-1], None if event.filter == NO_FILTER else astuple(event.filter))
+        fields = (*event[:-1], None if event.filter == NO_FILTER else _filter_fields(event.filter))
         _read_event(fields)
         return pack(fields)
     except UnicodeEncodeError:
         raise MalformedMessage("an event's name and filter must be valid Unicode") from None
+
+
+def _filter_fields(filter: EventFilter) -> tuple[object, ...]:
+    """Unlike `astuple`, this copies nothing, because the sizes have not been checked yet."""
+    return filter.nodes, filter.tags, filter.node, filter.service, filter.service_tag
 
 
 def join_events(encoded: Sequence[bytes]) -> bytes:

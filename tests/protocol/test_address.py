@@ -76,3 +76,9 @@ def test_address_packs_both_families() -> None:
 
 def test_host_may_have_a_character_that_this_python_does_not_know() -> None:
     assert split_host_port("\U0001faff.example:1") == ("\U0001faff.example", 1)
+
+
+@pytest.mark.parametrize("start", ["/", "[", "::"])
+def test_an_error_quotes_only_the_start_of_a_long_address(start):
+    with pytest.raises(ValueError, match=r"^.{,400}$"):
+        split_host_port(start + "a" * 10_000)

@@ -57,6 +57,12 @@ async def test_a_join_and_its_error_are_bounded(autojump_clock, node):
         assert await client.read() == {"Num": 0}
 
 
+async def test_long_arguments_get_a_short_error(autojump_clock, node):
+    async with connect(node) as client:
+        assert 0 < len(await client.call("monitor", {"LogLevel": "a" * 10_000})) < 200
+        assert "more than" in await client.call("stream", {"Type": ",".join(["user"] * 20_000)})
+
+
 async def test_a_query_with_too_many_filters_compiles_none(autojump_clock, node):
     filters = {f"tag{number}": "(" for number in range(33)}
     async with connect(node) as client:
