@@ -42,7 +42,7 @@ def read_used(pid: int) -> Used:
         try:
             cpu_ns[thread.name] = int((thread / "schedstat").read_text().split()[0])
             status = (thread / "status").read_text()
-        except FileNotFoundError:
+        except (FileNotFoundError, ProcessLookupError):
             continue  # a thread that has just ended
         switch_counts[thread.name] = sum(
             int(line.split()[1]) for line in status.splitlines() if "voluntary_ctxt_switches" in line
