@@ -2,11 +2,13 @@
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from shoal.api.facade.agent_service import AgentService
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.catalog_metrics import CatalogMetrics
+from shoal.api.facade.client_memory import ClientMemory
 from shoal.api.facade.cluster import ClusterOperations
 from shoal.api.facade.external import ExternalNodes
 from shoal.api.facade.failover import Failover
@@ -104,6 +106,11 @@ class Facade:
         """By handler name. Set by the agent's dispatcher."""
         self.status = ClusterStatus(node, self)
         self.catalog_metrics = CatalogMetrics(node, self)
+
+    @cached_property
+    def client_memory(self) -> ClientMemory:
+        """The memory budget that the HTTP and RPC listeners share."""
+        return ClientMemory()
 
     @property
     def generation(self) -> int:

@@ -63,6 +63,10 @@ class Tokens:
             requester.find_token = lambda: token
         return token.id
 
+    def is_valid_secret(self, secret: str) -> bool:
+        """Return whether a token is known and has not expired, whatever its scopes."""
+        return self._find(secret) is not None
+
     def attribute(self, read_secret: Callable[[], str]) -> None:
         """Let the journal name the token of a request that needs none, if it has a valid one anyway."""
 

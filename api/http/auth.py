@@ -16,13 +16,14 @@ from typing import Any, Final, NamedTuple
 from shoal.api.facade import Facade
 from shoal.api.facade.errors import AccessDenied, MissingToken, UnknownToken
 from shoal.api.facade.journal import current_requester
-from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
+from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope, Tokens
 from shoal.api.http.dashboard_token import TOKEN_SCOPES, is_dashboard_token
 from shoal.api.http.local_client import is_local_program
 from shoal.api.http.operation import Operation, operation_of
 from shoal.api.http.pipeline import GET_HEAD, Handler
 from shoal.api.http.request import Headers, QueryParameters, Request, TokenReader
 from shoal.api.http.responses import Problem
+from shoal.protocol.error import InvalidRequest
 
 ANONYMOUS: Final = "anonymous"
 """What Consul's clients may send in place of no token."""
@@ -53,6 +54,15 @@ def consul_token(headers: Headers, query: bytes = b"") -> str:
 def consul_header_token(headers: Headers, query: bytes = b"") -> str:
     """Return the token of `X-Consul-Token`, trimmed, else the bearer token. Never from the query."""
     return headers.get("X-Consul-Token", "").strip() or bearer_token(headers, query)
+
+
+def has_valid_token(tokens: Tokens, request: Request) -> bool:
+    """Return whether a request carries a valid token in any dialect's way. This grants no access."""
+    try:
+        secrets = {request.token(nomad_token), request.token(consul_token)}
+    except InvalidRequest:
+        return False
+    return any(map(tokens.is_valid_secret, secrets))
 
 
 def describe_caller(request: Request) -> str:
@@ -169,6 +179,10 @@ class Access:
             return response
 
         return wraps(handler)(write if iscoroutinefunction(handler) else read)
+
+    def check_head(self, declared: Operation, request: Request) -> None:
+        """Raise what `guard` would raise for a request whose body has not been read yet."""
+        self._admit(declared, request, request.parameters)
 
     def depends_on_client(self, declared: Operation, request: Request) -> bool:
         """Return whether the client's address decides access. Such a request must not be replayed for another client.

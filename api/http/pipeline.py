@@ -14,8 +14,9 @@ then evaluates the request afresh, because its token may have expired in the mea
 A client's disconnect ends a wait or a stream and drops a queued read, but never interrupts a handler: a write
 completes, and a large response reaches the cache in time for the client's retry.
 
-Any ASGI server can run the app. Three features of Shoal's own server are optional: `CLOSING` ends waits and streams at
-shutdown, `CLIENT_STATE` reports failed writes, and `REPLAY` lets the server skip parsing and Quart for a repeated read.
+Any ASGI server can run the app. Four features of Shoal's own server are optional: `CLOSING` ends waits and streams at
+shutdown, `CLIENT_STATE` reports failed writes, `ACCOUNT` bounds the memory of all bodies together, and `REPLAY` lets
+the server skip parsing and Quart for a repeated read.
 """
 
 from collections import Counter

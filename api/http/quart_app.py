@@ -27,13 +27,17 @@ from shoal.api.http.auth import Access
 from shoal.api.http.operation import ATTRIBUTE, Operation, operation_of
 from shoal.api.http.pipeline import REPLAY, Handler, HandlerRunner, RequestCounter, Route
 from shoal.api.http.request import Request
-from shoal.api.http.responses import TEXT_TYPE, Response, StreamingResponse
+from shoal.api.http.responses import TEXT_TYPE, Problem, Response, StreamingResponse
 from shoal.api.http.validation import RequestValidator
 from shoal.node.runtime.scheduler import Abandoned
 from shoal.node.runtime.supervisor import Supervisor
+from shoal.protocol.error import InvalidRequest
 
 CLIENT_CLOSED: Final = Response(b"", 499, TEXT_TYPE)
 """What `after_request` hooks see for an abandoned request. The status is nginx's."""
+
+ACCESS: Final = "access"
+"""The view attribute that holds the `Access` of its route."""
 
 REQUEST_SIGNALS: Final = (
     signals.appcontext_pushed,
@@ -73,6 +77,8 @@ def _as_view(handler: Handler, access: Access | None) -> Callable[..., Any]:
     async def view(**parameters: str) -> Response:
         app = cast("LocalProxy[HttpApp]", quart.current_app)._get_current_object()
         request = current_request()
+        if request.rejection is not None:
+            raise request.rejection
         request.drop_body()  # the handler has its own copy
         request.parsed.parameters = tuple(parameters.values())
         offer = request.parsed.scope.get("extensions", {}).get(REPLAY)
@@ -86,6 +92,7 @@ def _as_view(handler: Handler, access: Access | None) -> Callable[..., Any]:
             request.cleanup.callback(response.on_end)
         return response
 
+    setattr(view, ACCESS, access)
     return view
 
 
@@ -147,15 +154,39 @@ class HttpApp(QuartTrio):
         self._skippable_hooks = self._count_hooks()
 
     def allows_replay(self) -> bool:
-        """Return whether a repeated read may skip Quart.
+        """Return whether a repeated read may skip Quart."""
+        return not self._is_extended()
 
-        It may not if the app has middleware, a signal receiver, or a hook or error handler added after `finish_setup`.
+    def _is_extended(self) -> bool:
+        """Return whether the app has middleware, a signal receiver, or a hook or error handler that it did not set up.
+
+        Those must see every request, and may read any body.
         """
         return (
-            self._count_hooks() == self._skippable_hooks
-            and "asgi_app" not in vars(self)  # Quart's middleware replaces this method on the instance
-            and not any(signal.has_receivers_for(self) for signal in REQUEST_SIGNALS)
+            self._count_hooks() != self._skippable_hooks
+            or "asgi_app" in vars(self)  # Quart's middleware replaces this method on the instance
+            or any(signal.has_receivers_for(self) for signal in REQUEST_SIGNALS)
         )
+
+    def admit_body(self, request: QuartRequest) -> bool:
+        """Return whether a request's route takes a body. Set `request.rejection` if the token does not allow it."""
+        try:
+            rule, parameters = self._bind(request).match(return_rule=True)
+        except HTTPException:
+            return self._is_extended()
+        view = self.view_functions[rule.endpoint]
+        declared = getattr(view, ATTRIBUTE, None)
+        if not isinstance(declared, Operation):  # an ordinary Quart view
+            return True
+        if declared.body is None:
+            return self._is_extended()
+        request.parsed.parameters = tuple(parameters.values())
+        try:
+            if (access := getattr(view, ACCESS, None)) is not None:
+                access.check_head(declared, request.parsed)
+        except (Problem, InvalidRequest) as error:
+            request.rejection = error
+        return True
 
     def _count_hooks(self) -> int:
         tables: tuple[Mapping[Any, Sized], ...] = (
@@ -212,8 +243,9 @@ class HttpApp(QuartTrio):
 
     def create_url_adapter(self, request: BaseRequestWebsocket | None) -> MapAdapter | None:
         """Route by method and path only. Quart would raise on a malformed host or query before any hook runs."""
-        if request is None:
-            return None
+        return None if request is None else self._bind(request)
+
+    def _bind(self, request: BaseRequestWebsocket) -> MapAdapter:
         adapter = self.url_map.bind("", None, None, request.scheme, request.method, request.path)
         adapter.server_name = request.headers.get("Host", "")
         return adapter

@@ -29,6 +29,9 @@ CLOSING: Final = "shoal.closing"
 CLIENT_STATE: Final = "shoal.client_state"
 """An optional ASGI extension: a function that returns a `ClientState`. ASGI's `send` does not report a failed write."""
 
+ACCOUNT: Final = "shoal.account"
+"""An optional ASGI extension: the connection's `Account`, on which the app claims the body that it keeps."""
+
 PARAMETER_COUNT_MAX: Final = 256
 """Enough for a join through 64 addresses with every option."""
 

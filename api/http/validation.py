@@ -1,7 +1,5 @@
 """Checks that every request passes before its view runs. A rejected request raises `Problem`.
 
-**The body** is read in full, up to `BODY_SIZE_MAX` and within `BODY_TIMEOUT_S`.
-
 **The path** is cleaned as by Go's ServeMux, but only up to where an ID begins, because an ID may contain slashes, even
 two in a row. (Consul cleans the whole path, so such an ID cannot be reached there.) An ID may even begin with a slash
 or a dot segment, which Consul's own client does not escape, so the path of a registered ID is left alone.
@@ -17,23 +15,10 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import unquote
 
-import trio
-
-from shoal.api.http.request import Receive, Scope, find_bad_escape
+from shoal.api.http.request import Scope, find_bad_escape
 from shoal.api.http.responses import Problem, quote_input
 from shoal.protocol.address import split_host_port
 from shoal.protocol.error import InvalidRequest
-
-BODY_SIZE_MAX: Final = 1 << 20
-"""The largest service definition, with its checks, is a few KiB."""
-BODY_TIMEOUT_S: Final = 10.0
-DRAIN_SIZE_MAX: Final = 16 << 20
-"""The connection stays open after a rejected body of up to this size."""
-DISCARD_S: Final = 30.0
-"""How long the rest of an oversized body is read and discarded. Many clients read the response only after they have
-sent everything, and would report a broken pipe instead of the 413 if the connection were closed earlier."""
-DISCARD_IDLE_S: Final = 2.0
-"""Discarding ends early when the client stops sending for this long."""
 
 QUERY_SIZE_MAX: Final = 32 << 10
 """Enough for 64 addresses of 255 characters."""
@@ -41,7 +26,6 @@ HOSTS_CACHED_MAX: Final = 64
 
 _SCHEMES: Final = (b"http://", b"https://")
 _SAFE_METHODS: Final = ("GET", "HEAD", "OPTIONS")
-_CLOSE: Final = {"Connection": "close"}
 
 _SENDER_HEADERS: Final = frozenset({b"origin", b"sec-fetch-site", b"referer"})
 """Conflicting values of one of these headers count as a foreign sender."""
@@ -50,47 +34,6 @@ _OWN_SITES: Final = (b"same-origin", b"none")
 _BROWSER: Final = b"Mozilla/"
 _NOT_A_BROWSER: Final = b"PowerShell/"
 """Invoke-RestMethod's User-Agent begins like a browser's. A page that sets one triggers a preflight, which fails."""
-
-
-async def read_body(scope: Scope, receive: Receive) -> bytes:
-    """Read the whole body. An oversized one is rejected as soon as its size is known.
-
-    Raises:
-        EOFError: the client disconnected.
-        Problem: 408 or 413.
-    """
-    headers = dict(scope["headers"])
-    length = b"" if b"transfer-encoding" in headers else headers.get(b"content-length")
-    if length in (None, b"0") and scope["http_version"] in ("1.0", "1.1"):  # HTTP/2 need not announce a body
-        return b""
-    if length and length.isdigit() and float(length) > BODY_SIZE_MAX:  # int() limits the number of digits
-        # a client that waits for 100 Continue may or may not send the body after a rejection
-        raise _too_large(closes=float(length) > DRAIN_SIZE_MAX or b"expect" in headers)
-    body = bytearray()
-    with trio.move_on_after(BODY_TIMEOUT_S):
-        while True:
-            message = await receive()
-            if message["type"] == "http.disconnect":
-                raise EOFError
-            body += message.get("body", b"")
-            has_more = message.get("more_body", False)
-            if len(body) > BODY_SIZE_MAX:
-                raise _too_large(closes=has_more)
-            if not has_more:
-                return bytes(body)
-    raise Problem(408, "TIMEOUT", f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s", _CLOSE)
-
-
-def _too_large(*, closes: bool) -> Problem:
-    return Problem(413, "BODY_TOO_LARGE", f"the body is larger than {BODY_SIZE_MAX} bytes", _CLOSE if closes else None)
-
-
-async def discard_body(receive: Receive) -> None:
-    """Let the client finish sending a rejected body."""
-    end = trio.current_time() + DISCARD_S
-    with trio.move_on_after(DISCARD_IDLE_S) as waiting:
-        while (await receive()).get("more_body", False):
-            waiting.deadline = min(end, trio.current_time() + DISCARD_IDLE_S)
 
 
 class RequestValidator:

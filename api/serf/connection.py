@@ -9,6 +9,7 @@ from typing import Final
 
 import trio
 
+from shoal.api.facade.client_memory import Account
 from shoal.api.serf.framing import FEED_SIZE_MAX, Decoder, Fields, Record, encode_response
 from shoal.node.runtime.scheduler import yield_if_busy
 
@@ -28,36 +29,42 @@ class Disconnect(Exception):
 class Connection:
     """Frames a stream in both directions."""
 
-    def __init__(self, stream: trio.abc.HalfCloseableStream) -> None:
+    def __init__(self, stream: trio.abc.HalfCloseableStream, account: Account) -> None:
+        self.account = account
         self._stream = stream
         self._decoder = Decoder()
         self._unsent = bytearray()
         self._changed = trio.lowlevel.ParkingLot()
         """Tasks that wait for the buffer to grow or shrink."""
 
-    async def receive(self) -> Fields:
-        """Return the next header or body.
+    async def receive(self, size_max: int) -> Fields:
+        """Return the next header or body, which may have up to `size_max` bytes.
 
         Raises:
             EOFError: the client has closed its side.
             MalformedMessage: as `Decoder.pop`.
         """
-        while True:
-            await yield_if_busy()
-            if (fields := self._decoder.pop()) is not None:
-                return fields
-            if not (data := await self._stream.receive_some(FEED_SIZE_MAX)):
-                raise EOFError
-            self._decoder.feed(data)
+        self._decoder.value_size_max = size_max
+        with self.account.claim_buffer() as incomplete:
+            while True:
+                await yield_if_busy()
+                if (fields := self._decoder.pop()) is not None:
+                    return fields
+                incomplete.resize(self._decoder.size)
+                if not (data := await self._stream.receive_some(FEED_SIZE_MAX)):
+                    raise EOFError
+                self._decoder.feed(data)
 
     async def send(self, seq: int, body: Record | None = None, error: str = "") -> None:
         """Queue a response, then wait until the buffer has capacity again."""
         await trio.lowlevel.checkpoint_if_cancelled()  # no record may follow the response to `stop`
+        earlier_size = len(self._unsent)
         self._unsent += encode_response(seq, body, error)
         self._changed.unpark_all()
-        await trio.lowlevel.cancel_shielded_checkpoint()
-        while len(self._unsent) >= BUFFER_SIZE_MAX:
-            await self._changed.park()
+        with self.account.claim_buffer(len(self._unsent) - earlier_size):
+            await trio.lowlevel.cancel_shielded_checkpoint()
+            while len(self._unsent) >= BUFFER_SIZE_MAX:
+                await self._changed.park()
         await yield_if_busy()
 
     async def begin_stream(self, seq: int, task_status: trio.TaskStatus[None]) -> None:

@@ -19,6 +19,8 @@ from shoal.protocol.error import InvalidRequest, MalformedMessage
 
 VALUE_SIZE_MAX: Final = 1 << 20
 """Bytes in one header or body."""
+DECODED_SIZE_FACTOR: Final = 16
+"""A decoded value takes up to this many times its encoded size, if it is an array of short strings."""
 ARRAY_LENGTH_MAX: Final = 1 << 17
 """Twice the largest payload, which some clients send as an array of numbers."""
 MAP_LENGTH_MAX: Final = 1_024
@@ -48,7 +50,9 @@ class Fields:
     The accessors raise `MalformedMessage` if a field has the wrong type, and `InvalidRequest` if text is not UTF-8.
     """
 
-    def __init__(self, value: object = None) -> None:
+    def __init__(self, value: object = None, encoded_size: int = 0) -> None:
+        self.size = encoded_size * DECODED_SIZE_FACTOR
+        """An upper estimate of the memory that the fields take."""
         self._fields: dict[bytes, Any] = _expect("a header or body", value, dict)
 
     def flag(self, key: str) -> bool:
@@ -100,10 +104,20 @@ class Decoder:
     """
 
     def __init__(self) -> None:
-        self._scanner = msgpack.Unpacker(read_size=FEED_SIZE_MAX, max_buffer_size=VALUE_SIZE_MAX + FEED_SIZE_MAX)
+        self.value_size_max = VALUE_SIZE_MAX
         self._pending = bytearray()
+        self._restart_scanner()
+
+    @property
+    def size(self) -> int:
+        """The memory that an incomplete value takes, here and in the scanner's buffer, which grows by doubling."""
+        return 3 * len(self._pending)
+
+    def _restart_scanner(self) -> None:
+        self._scanner = msgpack.Unpacker(read_size=FEED_SIZE_MAX, max_buffer_size=VALUE_SIZE_MAX + FEED_SIZE_MAX)
+        self._scanner.feed(self._pending)
         self._value_start = 0
-        """The position of `_pending` in the stream."""
+        """The position of `_pending` in the scanner's stream."""
 
     def feed(self, data: bytes | bytearray) -> None:
         """Add up to `FEED_SIZE_MAX` bytes. Call this only after `pop` has returned None."""
@@ -118,28 +132,30 @@ class Decoder:
         """
         try:
             self._scanner.skip()
-            value = _decode(self._take(self._scanner.tell() - self._value_start))
+            size = self._scanner.tell() - self._value_start
+            value = _decode(self._take(size))
         except msgpack.OutOfData:
             # The scanner discards the bytes of finished elements, so its own limit does not bound a whole value.
-            _check_size(len(self._pending))
+            self._check_size(len(self._pending))
             if self._pending and self._pending[0] not in _MAP_TYPES:
                 raise MalformedMessage("a header or body must be a map") from None
             return None
         except (ValueError, msgpack.UnpackException) as error:
             raise MalformedMessage(f"invalid msgpack: {str(error) or type(error).__name__}") from None
-        return Fields(value)
+        return Fields(value, size)
 
     def _take(self, size: int) -> bytearray:
-        _check_size(size)
+        self._check_size(size)
         data = self._pending[:size]
         del self._pending[:size]
         self._value_start += size
+        if size > FEED_SIZE_MAX:  # the scanner never shrinks its buffer
+            self._restart_scanner()
         return data
 
-
-def _check_size(size: int) -> None:
-    if size > VALUE_SIZE_MAX:
-        raise MalformedMessage(f"a request exceeds the limit of {VALUE_SIZE_MAX} bytes")
+    def _check_size(self, size: int) -> None:
+        if size > self.value_size_max:
+            raise MalformedMessage(f"a request exceeds the limit of {self.value_size_max} bytes")
 
 
 def _decode(data: bytearray) -> object:

@@ -11,7 +11,7 @@ from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.keepalive import enable_keepalive
 
 CONNECTIONS_MAX: Final = 256
-"""Further connections are closed as soon as they are accepted."""
+"""A further connection takes the slot of the oldest that has not logged in. If all have, it is closed at once."""
 
 _log: Final = logging.getLogger("shoal.rpc")
 
@@ -23,7 +23,7 @@ async def serve(shared: Shared, listening: Endpoint, task_status: trio.TaskStatu
 
     async def admit(stream: trio.SocketStream) -> None:
         nonlocal count
-        if count >= CONNECTIONS_MAX:
+        if count >= CONNECTIONS_MAX and not _close_oldest_login(shared):
             _log.warning("the RPC server has reached its limit of %d connections: closing new ones", count)
             return
         count += 1
@@ -38,3 +38,13 @@ async def serve(shared: Shared, listening: Endpoint, task_status: trio.TaskStatu
         async with trio.open_nursery() as nursery:
             task_status.started()
             await supervisor.supervise(listening.serve_streams, admit, nursery)
+
+
+def _close_oldest_login(shared: Shared) -> bool:
+    """Close the connection that has been logging in for longest. Return whether there was one."""
+    oldest = next(iter(shared.logging_in), None)
+    if oldest is None:
+        return False
+    del shared.logging_in[oldest]
+    oldest.close()
+    return True

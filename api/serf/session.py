@@ -11,13 +11,14 @@ from typing import Final
 import trio
 
 from shoal.api.facade import Facade
+from shoal.api.facade.client_memory import Account
 from shoal.api.facade.errors import Backpressure, InvalidRequest, StoreError, TooManyQueries
 from shoal.api.facade.journal import requested_via
 from shoal.api.facade.log import LogHistory
 from shoal.api.serf import cluster, keys
 from shoal.api.serf.cluster import Rejected
-from shoal.api.serf.connection import Connection, Disconnect
-from shoal.api.serf.framing import Fields, Record
+from shoal.api.serf.connection import BUFFER_SIZE_MAX, Connection, Disconnect
+from shoal.api.serf.framing import FEED_SIZE_MAX, VALUE_SIZE_MAX, Fields, Record
 from shoal.api.serf.monitor import follow_log, parse_level
 from shoal.api.serf.query import run_query
 from shoal.api.serf.streams import EventStream, PendingQueries, Replays
@@ -26,6 +27,13 @@ from shoal.protocol.error import MalformedMessage, first_error
 VERSION: Final = 1
 LOGIN_TIMEOUT_S: Final = 30.0
 """The time allowed for the handshake and, if there is a secret, for authentication."""
+LOGIN_VALUE_SIZE_MAX: Final = 16 << 10
+"""Bytes in a header or body before authentication, not counting the secret. The largest event fits, so that a client
+that has forgotten to authenticate is told so."""
+CONNECTION_SIZE: Final = 2 * BUFFER_SIZE_MAX + 4 * FEED_SIZE_MAX
+"""The memory that a connection takes besides its requests and responses: mostly its buffers."""
+STREAM_SIZE: Final = 8 << 10
+"""The memory of a task that sends records."""
 STREAMS_MAX: Final = 64
 """Event streams per connection. The node limits queries, and there is at most one monitor."""
 
@@ -41,6 +49,8 @@ class Shared:
     """Empty if clients need not authenticate."""
     log_history: LogHistory = field(default_factory=LogHistory)
     replays: Replays = field(default_factory=Replays)
+    logging_in: dict[Account, None] = field(default_factory=dict)
+    """The connections that have not completed the handshake and authentication, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +82,16 @@ WITHOUT_BODY: Final = frozenset({"members", "leave", "stats", "list-keys"})
 
 
 async def serve_session(shared: Shared, stream: trio.abc.HalfCloseableStream) -> None:
-    """Serve a client until it disconnects or misbehaves."""
-    connection = Connection(stream)
+    """Serve a client until it disconnects or misbehaves, or until the agent needs its slot or its memory."""
+    with shared.facade.client_memory.open_account(CONNECTION_SIZE) as account:
+        shared.logging_in[account] = None
+        try:
+            await _serve_connection(shared, Connection(stream, account))
+        finally:
+            shared.logging_in.pop(account, None)
+
+
+async def _serve_connection(shared: Shared, connection: Connection) -> None:
     try:
         async with trio.open_nursery() as writer:
             writer.start_soon(connection.write_forever)
@@ -120,14 +138,30 @@ class _Session:
 
     async def run(self) -> None:
         """Serve requests until the connection should be closed."""
-        with self._login:
-            while await self._serve_request():
-                if self._has_handshake and self._is_authenticated:
-                    self._login.deadline = inf
+        try:
+            with self._login:
+                while await self._serve_request():
+                    if self._has_handshake and self._is_authenticated and self._login.deadline < inf:
+                        self._complete_login()
+        finally:
+            self._handlers.clear()  # they refer to this session, and a cycle would keep its buffers in memory
+
+    def _complete_login(self) -> None:
+        self._login.deadline = inf
+        account = self._connection.account
+        self._shared.logging_in.pop(account, None)
+        if self._shared.secret:
+            account.record_token()
+
+    async def _receive(self) -> Fields:
+        if self._is_authenticated:
+            return await self._connection.receive(VALUE_SIZE_MAX)
+        # In an array of numbers, a byte of the secret can take two.
+        return await self._connection.receive(LOGIN_VALUE_SIZE_MAX + 2 * len(self._shared.secret))
 
     async def _serve_request(self) -> bool:
         """Serve one request, and return whether the connection stays open."""
-        header = await self._connection.receive()
+        header = await self._receive()
         name = header.data("Command").decode(errors="replace")
         seq = header.seq("Seq")
         del header  # its unknown fields may be large, and the body may never arrive
@@ -137,7 +171,11 @@ class _Session:
         if name not in self._handlers:
             await self._connection.send(seq, error="Unsupported command")
             return False
-        request = Fields() if name in WITHOUT_BODY else await self._connection.receive()
+        request = Fields() if name in WITHOUT_BODY else await self._receive()
+        with self._connection.account.claim_buffer(request.size):
+            return await self._dispatch(name, seq, request)
+
+    async def _dispatch(self, name: str, seq: int, request: Fields) -> bool:
         if not self._is_authenticated and name not in ("handshake", "auth"):
             await self._connection.send(seq, error="Authentication required")
             return True
@@ -198,18 +236,22 @@ class _Session:
         await self._connection.send(seq)
 
     async def _query(self, seq: int, request: Fields) -> None:
-        await self._start(partial(run_query, self._connection, seq, self._shared.facade, request))
+        await self._start(partial(run_query, self._connection, seq, self._shared.facade, request), request.size)
 
     async def _respond(self, seq: int, request: Fields) -> None:
         self._queries.respond(request.integer("ID"), request.data("Payload"))
         await self._connection.send(seq)
 
-    async def _start(self, run: Callable[[trio.TaskStatus[None]], Awaitable[None]]) -> trio.CancelScope:
-        """Start a task that sends records, and return a scope that stops it. Errors before it has started propagate."""
+    async def _start(self, run: Callable[[trio.TaskStatus[None]], Awaitable[None]], size: int = 0) -> trio.CancelScope:
+        """Start a task that sends records, and return a scope that stops it. Errors before it has started propagate.
+
+        `size` is the memory of the request, if the task keeps it.
+        """
         scope = trio.CancelScope()
+        account = self._connection.account
 
         async def run_in_scope(task_status: trio.TaskStatus[None]) -> None:
-            with scope:
+            with scope, account.claim_overhead(STREAM_SIZE), account.claim_buffer(size):
                 await run(task_status)
 
         await self._nursery.start(run_in_scope)

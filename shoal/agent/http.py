@@ -22,6 +22,7 @@ from shoal.agent.offering import offer_metrics
 from shoal.agent.reload import PrepareTls
 from shoal.agent.tls import AutomaticTls, ConfiguredTls, open_tls
 from shoal.api.facade import Facade
+from shoal.api.http.auth import has_valid_token
 from shoal.api.http.pipeline import RequestCounter, wait_unless_closing
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem
@@ -182,6 +183,8 @@ async def open_listeners(
             shares_port=ports.count(address.port) > 1,
             inherited=inherited.endpoints.get((address, SOCK_STREAM)),
             supervisor=facade.supervisor,
+            memory=facade.client_memory,
+            has_token=partial(has_valid_token, facade.tokens),
         )
         bound: Address = await nursery.start(partial(serve, app, wanted, shutdown))
         for one in each_address(bound):

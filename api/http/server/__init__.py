@@ -3,6 +3,7 @@
 Reading order: `listener` binds the socket and loads TLS files. `serve` accepts connections and shuts down gracefully.
 `connection_limit` decides which connection to close when there are too many. `connection` serves one of them, over a
 plain or TLS `transport`. `wire` converts heads to and from ASGI, and `malformed` explains parse errors.
+`request_memory` estimates what a connection claims from the agent's memory budget.
 `hypercorn_connection` takes the place of `connection` when Hypercorn is selected.
 """
 

@@ -11,18 +11,30 @@ still runs the handler and its token check, so the cache never changes a respons
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 import trio
 
+from shoal.api.facade.client_memory import Account, Claim, ClientMemory
 from shoal.api.http.pipeline import REPLAY, Replay
-from shoal.api.http.request import CLIENT_STATE, ClientState
+from shoal.api.http.request import ACCOUNT, CLIENT_STATE, ClientState, Request
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Response
-from shoal.api.http.server.connection_limit import ConnectionLimit
-from shoal.api.http.server.malformed import VERSION, describe
-from shoal.api.http.server.transport import Disconnected, Transport
+from shoal.api.http.server.connection_limit import Closable, ConnectionLimit
+from shoal.api.http.server.malformed import TOO_LARGE, VERSION, describe
+from shoal.api.http.server.request_memory import (
+    CONNECTION_SIZE,
+    PIECE_COPIES,
+    REQUEST_SIZE,
+    SMALL_PIECE_SIZE,
+    TLS_SIZE,
+    head_memory,
+    head_size,
+    input_memory,
+)
+from shoal.api.http.server.transport import RECORDS_SIZE_MAX, Disconnected, Transport
 from shoal.api.http.server.wire import encode_head, escape_target, http_date, make_scope, reason_of, wire_headers
 from shoal.node.runtime.http_parser import h11, make_server_parser
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
@@ -45,8 +57,8 @@ HALF_CLOSED_S: Final = 1.0
 LINGER_S: Final = 1.0
 """How long input is discarded before closing. Unread input causes a reset, which can destroy the last response."""
 LINGER_SIZE_MAX: Final = 1 << 20
-JOINED_SIZE_MAX: Final = 128 << 10
-"""A larger body is sent separately from its head, because copying it would cost more than a second send."""
+JOINED_SIZE_MAX: Final = 32 << 10
+"""A larger body is sent separately from its head, so that slow clients do not each hold a copy of it."""
 
 CACHED_HEADS_MAX: Final = 512
 """A monitoring system sends one distinct head per service."""
@@ -62,6 +74,7 @@ OVERLOADED: Final = Response(
     TEXT_TYPE,
     (("Retry-After", "1"),),
 )
+HEAD_TOO_LARGE: Final = Response(TOO_LARGE.format(bound=HEAD_SIZE_MAX).encode(), 431, TEXT_TYPE)
 
 _CLOSE: Final = (b"connection", b"close")
 _DISCONNECT: Final = {"type": "http.disconnect"}
@@ -75,10 +88,12 @@ _log: Final = logging.getLogger("shoal.http")
 class _CachedHead:
     """A request that can be replayed, and the bytes of its last response."""
 
-    __slots__ = ("_date", "_encoded", "_response", "replay")
+    __slots__ = ("_date", "_encoded", "_response", "replay", "with_token")
 
-    def __init__(self, replay: Replay) -> None:
+    def __init__(self, replay: Replay, with_token: Request | None = None) -> None:
         self.replay = replay
+        self.with_token = with_token
+        """The request, if it came on a connection with a valid token."""
         self._response: Response | None = None
         self._date = b""
         self._encoded: tuple[bytes, ...] = ()
@@ -103,12 +118,29 @@ class Listener:
     """The `state` of every ASGI scope."""
     limit: ConnectionLimit
     supervisor: Supervisor
+    memory: ClientMemory
+    has_token: Callable[[Request], bool]
     heads: dict[tuple[str, bytes], _CachedHead] = field(default_factory=dict)
     """The head cache, oldest first. A key includes the local IP address, which some responses show."""
+
+    def open_account(self, connection: Closable, size: int) -> AbstractContextManager[Account]:
+        """Claim the memory of a connection that takes `size` bytes without TLS."""
+        if self.scheme == "https":
+            size += TLS_SIZE
+        return self.memory.open_account(size, partial(self.limit.is_idle, connection))
+
+    def look_for_token(self, connection: Closable, account: Account, request: Request) -> None:
+        """Give a connection precedence once one of its requests has a valid token."""
+        if not account.has_token and self.has_token(request):
+            account.record_token()
+            self.limit.record_token(connection)
 
 
 class Connection:
     """Serves one client's requests in order, until either side closes."""
+
+    _account: Account
+    """Set by `run`."""
 
     def __init__(
         self, transport: Transport, listener: Listener, client: tuple[str, int], server: tuple[str, int]
@@ -122,7 +154,7 @@ class Connection:
         self._limit = listener.limit
         self._client = client
         self._server = server
-        self._is_reserved = False
+        self._has_large_pieces = listener.scheme == "http"  # without TLS, nothing is copied
         self._has_waited = False
         """Whether the current request has called `wait_for_disconnect`."""
 
@@ -138,26 +170,30 @@ class Connection:
 
     async def run(self) -> None:
         """Serve the connection. Nothing that the client does makes this raise."""
-        self._is_reserved = self._limit.add(self)
-        heads = {} if self._is_reserved else self._listener.heads
-        host = self._server[0]
+        self._limit.add(self)
         try:
-            await self.transport.handshake()
-            self._limit.mark_new(self)
-            while not (self.is_ending and self._limit.is_idle(self)):
-                data = await self.transport.receive()
-                if (cached := heads.get((host, data))) is not None:
-                    data = await self._replay(cached)
-                    if not data:
-                        continue
-                if not await self._parse(data):
-                    await self._linger()
-                    return
-        except Disconnected:
-            pass
+            with self._listener.open_account(self, CONNECTION_SIZE) as self._account, suppress(Disconnected):
+                await self._serve_requests()
         finally:
             self._limit.remove(self)
             self.transport.abort()
+
+    async def _serve_requests(self) -> None:
+        heads = {} if self._limit.is_reserved(self) else self._listener.heads
+        host = self._server[0]
+        await self.transport.handshake()
+        self._limit.mark_new(self)
+        while not (self.is_ending and self._limit.is_idle(self)):
+            data = await self.transport.receive()
+            if (cached := heads.get((host, data))) is not None:
+                data = await self._replay(cached)
+                if not data:
+                    continue
+            with self._account.claim_buffer() as unparsed:
+                if not await self._parse(data, unparsed):
+                    await self._linger()
+                    return
+            del data  # the connection may now stay idle for minutes
 
     async def send(self, data: bytes) -> None:
         """Send all of `data`.
@@ -171,9 +207,15 @@ class Connection:
             await self._send_rest(data, sent)
 
     async def _send_rest(self, data: bytes, sent: int) -> None:
-        self._limit.begin_sending(self, data)
+        record_progress = partial(self._limit.record_progress, self)
+        record_progress()
+        if not self._has_large_pieces and len(data) > SMALL_PIECE_SIZE:
+            self._has_large_pieces = self._account.claim_spare(PIECE_COPIES * RECORDS_SIZE_MAX)
+        piece_size = len(data) if self._has_large_pieces else SMALL_PIECE_SIZE
         try:
-            await self.transport.send(memoryview(data)[sent:], lambda: self._limit.record_progress(self))
+            with self._account.claim_response(data):
+                for start in range(sent, len(data), piece_size):
+                    await self.transport.send(memoryview(data)[start : start + piece_size], record_progress)
         except Disconnected:
             self.abort()
             raise
@@ -184,19 +226,27 @@ class Connection:
         """Return when the client has disconnected. Pipelined requests are read into the parser in the meantime."""
         self._has_waited = True
         size = len(self.parser.trailing_data[0])
-        with suppress(Disconnected):
+        with suppress(Disconnected), self._account.claim_buffer() as pipelined:
             while size < PIPELINED_SIZE_MAX and (data := await self.transport.receive()):
                 self.parser.receive_data(data)
                 size += len(data)
+                pipelined.resize(input_memory(size))
             if size < PIPELINED_SIZE_MAX and self.client_state is ClientState.OPEN:
                 self.client_state = ClientState.HALF_CLOSED
             await trio.sleep(HALF_CLOSED_S if size < PIPELINED_SIZE_MAX else PIPELINED_S)
+
+    async def _wait_in_replay(self) -> None:
+        """Most replays never wait, so they are spared the cost of a claim."""
+        with self._account.claim_overhead(REQUEST_SIZE):
+            await self.wait_for_disconnect()
 
     async def _replay(self, cached: _CachedHead) -> bytes:
         """Serve a cached head, and return any input that arrived in the meantime."""
         self._limit.mark_busy(self)
         self._has_waited = False
-        response = await cached.replay(self.wait_for_disconnect)
+        if cached.with_token is not None:
+            self._listener.look_for_token(self, self._account, cached.with_token)
+        response = await cached.replay(self._wait_in_replay)
         if response is None:
             raise Disconnected
         for data in cached.encode(response):
@@ -208,7 +258,7 @@ class Connection:
             self.parser = make_server_parser(HEAD_SIZE_MAX)
         return pipelined
 
-    async def _parse(self, data: bytes) -> bool:
+    async def _parse(self, data: bytes, unparsed: Claim) -> bool:
         """Serve the requests that begin in `data`, reading more as needed. Return whether to keep the connection."""
         if data and not (data := data.lstrip(b"\r\n")):  # RFC 9112, 2.2: empty lines before a request are ignored
             return True
@@ -221,6 +271,7 @@ class Connection:
                 await self._reject(h11.RemoteProtocolError("too many headers", error_status_hint=431), start)
                 return False
             self.parser.receive_data(data)
+            unparsed.resize(input_memory(len(self.parser.trailing_data[0])))
             while True:
                 self._escape_target()
                 try:
@@ -266,29 +317,43 @@ class Connection:
         parser = self.parser
         self._limit.mark_busy(self)
         self._has_waited = False
-        framing = {name for name, _ in request.headers} & {b"content-length", b"transfer-encoding"}
+        scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
+        parsed = Request(scope)
+        listener.look_for_token(self, self._account, parsed)
+        is_reserved = self._limit.is_reserved(self)
+        size = head_size(request.target, scope["headers"])
+        framing = {name for name, _ in scope["headers"]} & {b"content-length", b"transfer-encoding"}
         is_plain_get = request.method == b"GET" and not framing
         is_pipelined = bool(parser.trailing_data[0])
         is_cacheable = is_plain_get and not is_pipelined and 0 < len(head) <= CACHED_HEAD_SIZE_MAX
         exchange = _Exchange(self, request)
         has_ambiguous_length = len(framing) > 1  # RFC 9112, 6.1
-        self.is_ending |= self._is_reserved or has_ambiguous_length
+        self.is_ending |= is_reserved or has_ambiguous_length
 
         if request.http_version not in (b"1.0", b"1.1"):
             return await exchange.fail(_text(505, VERSION.format(version=request.http_version.decode("ascii"))))
-        if self._is_reserved:
+        if size > HEAD_SIZE_MAX:  # h11 applies the limit only to a head that is still incomplete
+            return await exchange.fail(HEAD_TOO_LARGE)
+        if is_reserved:
             path = request.target.partition(b"?")[0]
             if path not in SUPERVISED:
                 return await exchange.fail(OVERLOADED)
 
         replays: list[Replay] = []
-        scope = make_scope(request, listener.scheme, self._client, self._server, listener.state)
+        scope["extensions"][ACCOUNT] = self._account
         scope["extensions"][REPLAY] = replays.append
         scope["extensions"][CLIENT_STATE] = lambda: self.client_state
         has_returned = False
-        with listener.supervisor.contain(__name__):
-            await listener.app(scope, exchange.receive, exchange.send)
-            has_returned = True
+        try:
+            with (
+                self._account.claim_overhead(REQUEST_SIZE),
+                self._account.claim_buffer(head_memory(size, len(scope["headers"]))),
+                listener.supervisor.contain(__name__),
+            ):
+                await listener.app(scope, exchange.receive, exchange.send)
+                has_returned = True
+        finally:
+            scope["extensions"].pop(REPLAY, None)  # a replay refers to the scope, and a cycle would keep a large head
         if not has_returned:
             return await exchange.fail(_text(500, INTERNAL_ERROR))
         if exchange.body_error is not None:
@@ -299,7 +364,8 @@ class Connection:
         self._limit.mark_idle(self)
         # Blocking queries would only churn the cache, because their index changes.
         if is_cacheable and replays and not self._has_waited:
-            put_bounded(listener.heads, (self._server[0], head), _CachedHead(replays[0]), CACHED_HEADS_MAX)
+            cached = _CachedHead(replays[0], parsed if self._account.has_token else None)
+            put_bounded(listener.heads, (self._server[0], head), cached, CACHED_HEADS_MAX)
         return not self.is_ending
 
     def _start_next_cycle(self) -> bool:

@@ -2,11 +2,12 @@
 
 At the limit, a new connection evicts the one that has been idle longest, so a client that opens connections without
 using them mostly displaces its own. If none is idle, it evicts one whose client has stopped reading. Failing that (say,
-all hold blocking queries), it becomes a reserved connection, which serves only health probes.
+all hold blocking queries), it becomes a reserved connection, which serves only health probes. If it then presents a
+token, it takes the slot of the oldest connection that has not, so callers without a token cannot lock out the others.
 """
 
 import resource
-from collections import Counter, OrderedDict
+from collections import OrderedDict
 from contextlib import suppress
 from math import inf
 from typing import Final, Protocol
@@ -22,9 +23,6 @@ WAITING_CONNECTIONS_MAX: Final = 2_560
 OTHER_FILES: Final = 864
 """File descriptors needed for everything else: the other listener, streams between members, checks and the store."""
 RESERVED_MAX: Final = 16
-UNSENT_SIZE_MAX: Final = 256 << 20
-"""The total size of distinct responses that clients are still reading: seven of the largest. A connection can hold one
-for as long as its client reads a byte now and then."""
 
 FIRST_HEAD_S: Final = 3.0
 """A new connection must send its first request within this time."""
@@ -78,10 +76,7 @@ class ConnectionLimit:
         self._idle = _Queue()
         self._sending = _Queue()
         self._reserved = _Queue()
-        self._unsent: dict[Closable, list[tuple[int, int]]] = {}
-        """The identity and size of the responses that each connection is sending, oldest first."""
-        self._reader_counts: Counter[tuple[int, int]] = Counter()
-        self._unsent_size = 0
+        self._without_token = _Queue()
         self._next_sweep = inf
         self._sweep_sooner = trio.Event()
         self._removed = trio.Event()
@@ -97,8 +92,20 @@ class ConnectionLimit:
                 self._close(next(iter(self._reserved)))
             self._reserved[connection] = trio.current_time()
         self.connections.add(connection)
+        self._without_token[connection] = trio.current_time()
         self.mark_new(connection)
         return connection in self._reserved
+
+    def is_reserved(self, connection: Closable) -> bool:
+        """Return whether a connection may serve only health probes."""
+        return connection in self._reserved
+
+    def record_token(self, connection: Closable) -> None:
+        """Record that a connection has presented a valid token. A reserved one gets a slot, if there is one to take."""
+        self._without_token.pop(connection, None)
+        if connection in self._reserved and (oldest := self._oldest(self._without_token)):
+            self._close(oldest[0])
+            del self._reserved[connection]
 
     def remove(self, connection: Closable) -> None:
         """Forget a closed connection."""
@@ -106,6 +113,7 @@ class ConnectionLimit:
         self.mark_busy(connection)
         self.end_sending(connection)
         self._reserved.pop(connection, None)
+        self._without_token.pop(connection, None)
         self._removed.set()
 
     def evict(self) -> bool:
@@ -139,36 +147,13 @@ class ConnectionLimit:
         self._new.pop(connection, None)
         self._enqueue(self._idle, connection, KEEP_ALIVE_S)
 
-    def begin_sending(self, connection: Closable, data: bytes) -> None:
-        """Count `data` as unsent, once for all its readers. Above `UNSENT_SIZE_MAX`, close the oldest readers."""
-        if connection not in self.connections:
-            return
-        self.record_progress(connection)
-        unsent = (id(data), len(data))
-        self._unsent.setdefault(connection, []).append(unsent)
-        if not self._reader_counts[unsent]:
-            self._unsent_size += len(data)
-        self._reader_counts[unsent] += 1
-        while self._unsent_size > UNSENT_SIZE_MAX and len(self._reader_counts) > 1:
-            self._close(next(iter(self._unsent)))
-
     def record_progress(self, connection: Closable) -> None:
-        """Record that the client has read part of its response."""
+        """Record that a response is waiting for the client, or that the client has read part of it."""
         self._enqueue(self._sending, connection, inf)
 
-    def end_sending(self, connection: Closable, data: bytes | None = None) -> None:
-        """Record that a connection has sent `data`, or all its responses. HTTP/2 sends several at a time."""
-        if data is not None and len(self._unsent.get(connection, ())) > 1:
-            ended = [(id(data), len(data))]
-            self._unsent[connection].remove(ended[0])
-        else:
-            ended = self._unsent.pop(connection, [])
-            self._sending.pop(connection, None)
-        for unsent in ended:
-            self._reader_counts[unsent] -= 1
-            if not self._reader_counts[unsent]:
-                del self._reader_counts[unsent]
-                self._unsent_size -= unsent[1]
+    def end_sending(self, connection: Closable) -> None:
+        """Record that a connection has sent its response."""
+        self._sending.pop(connection, None)
 
     def _enqueue(self, queue: _Queue, connection: Closable, timeout_s: float) -> None:
         if connection in self.connections:

@@ -19,10 +19,23 @@ import hypercorn.trio
 import trio
 from hypercorn.config import Sockets
 
-from shoal.api.http.server.connection import HEAD_SIZE_MAX, LINGER_S, OVERLOADED, SUPERVISED, Listener
+from shoal.api.facade.client_memory import Account, Claim
+from shoal.api.http.request import ACCOUNT, Request
+from shoal.api.http.responses import Response
+from shoal.api.http.server.connection import HEAD_SIZE_MAX, HEAD_TOO_LARGE, LINGER_S, OVERLOADED, SUPERVISED, Listener
 from shoal.api.http.server.connection_limit import allowed_connections
 from shoal.api.http.server.hypercorn_http2 import isolate_streams
-from shoal.api.http.server.transport import SEND_S, Disconnected, PlainTransport, Transport
+from shoal.api.http.server.request_memory import (
+    HYPERCORN_CONNECTION_SIZE,
+    PIECE_COPIES,
+    REQUEST_SIZE,
+    SMALL_PIECE_SIZE,
+    head_memory,
+    head_size,
+    input_memory,
+)
+from shoal.api.http.server.transport import RECEIVE_SIZE_MAX, SEND_S, Disconnected, PlainTransport, Transport
+from shoal.node.runtime.frames import ClearedFrames
 from shoal.node.runtime.http_parser import use_linear_patterns
 from shoal.node.runtime.scheduler import cancel_when, yield_if_busy
 from shoal.protocol.error import InvalidRequest
@@ -33,8 +46,10 @@ STREAMS_MAX: Final = 256
 """Concurrent requests on one HTTP/2 connection. Go's client opens another connection beyond that."""
 STARTUP_S: Final = 0.1
 """A connection cannot be evicted for this long after its first bytes, while they make their way to the app."""
-CHUNK_SIZE: Final = 64 << 10
+LARGE_PIECE_SIZE: Final = 64 << 10
 """Hypercorn copies what it is given, so a large body is passed to it in pieces."""
+
+_WITHOUT_HEAD: Final = {"path": "", "raw_path": b"", "query_string": b"", "headers": ()}
 
 _log: Final = logging.getLogger("shoal.http")
 
@@ -52,7 +67,8 @@ class HypercornConnections:
         use_linear_patterns(h11)  # Hypercorn uses the installed h11, and only `shoal agent` runs it
         isolate_streams()
         self.connections_max = allowed_connections(connections_max * FILES_PER_CONNECTION) // FILES_PER_CONNECTION
-        self._requests = trio.Semaphore(connections_max)
+        self._requests = {has_token: trio.Semaphore(connections_max) for has_token in (False, True)}
+        """Callers without a token have slots of their own, so that they cannot take those of the others."""
 
     def open(
         self, transport: Transport, listener: Listener, client: tuple[str, int], server: tuple[str, int]
@@ -65,10 +81,16 @@ class HypercornConnections:
 class HypercornConnection:
     """Relays one client's bytes to Hypercorn, and reports its activity to the connection limit."""
 
+    _account: Account
+    _input: Claim
+    _inner: PlainTransport
+    """The relay to Hypercorn. All three are set by `run`."""
+
     def __init__(
-        self, transport: Transport, listener: Listener, scope: dict[str, Any], requests: trio.Semaphore
+        self, transport: Transport, listener: Listener, scope: dict[str, Any], requests: dict[bool, trio.Semaphore]
     ) -> None:
         self._transport = transport
+        self._listener = listener
         self._app = listener.app
         self._limit = listener.limit
         self._scope = scope
@@ -77,7 +99,10 @@ class HypercornConnection:
         self._has_request = trio.Event()
         self._handlers_done = trio.Event()
         self._handlers_done.set()
-        self._is_reserved = False
+        self._sending_count = 0
+        self._latest_input_size = 0
+        self._input_size = 0
+        """Bytes received since a request last began or ended. Hypercorn may be collecting them as a head."""
         self._ending = trio.Event()
         self._relaying = trio.CancelScope()
 
@@ -92,15 +117,18 @@ class HypercornConnection:
 
     async def run(self) -> None:
         """Serve the connection. Nothing that the client does makes this raise."""
-        self._is_reserved = self._limit.add(self)
+        self._limit.add(self)
         try:
-            await self._transport.handshake()
-            self._limit.mark_new(self)
-            if first := await self._transport.receive():  # a silent connection costs no server
-                self._limit.mark_busy(self)
-                listener, relay = _open_relay()
-                with listener, relay:
-                    await self._serve(listener, PlainTransport(relay), first)
+            with self._listener.open_account(self, HYPERCORN_CONNECTION_SIZE) as self._account:
+                await self._transport.handshake()
+                self._limit.mark_new(self)
+                if first := bytearray(await self._transport.receive()):  # a silent connection costs no server
+                    self._limit.mark_busy(self)
+                    listener, relay = _open_relay()
+                    with listener, relay, self._account.claim_buffer() as self._input:
+                        self._record_input(len(first))
+                        self._inner = PlainTransport(relay, SMALL_PIECE_SIZE)
+                        await self._serve(listener, self._inner, first)
         except Disconnected:
             pass
         except Exception as error:  # Hypercorn raises on some malformed requests
@@ -109,13 +137,14 @@ class HypercornConnection:
             self._limit.remove(self)
             self._transport.abort()
 
-    async def _serve(self, listener: socket.socket, inner: Transport, first: bytes) -> None:
+    async def _serve(self, listener: socket.socket, inner: Transport, first: bytearray) -> None:
         serve = partial(hypercorn.trio.serve, shutdown_trigger=self._wait_for_end, mode="asgi")
         async with trio.open_nursery() as nursery:
             try:
                 await nursery.start(serve, self._handle, _Config(listener))
                 with self._relaying, suppress(Disconnected):
-                    await inner.send(memoryview(first), lambda: None)
+                    await inner.send(memoryview(bytes(first)), lambda: None)
+                    first.clear()  # or it would last as long as the connection
                     async with trio.open_nursery() as directions:
                         directions.start_soon(self._copy, self._transport, inner)
                         directions.start_soon(self._copy, inner, self._transport)
@@ -137,9 +166,22 @@ class HypercornConnection:
         """Relay one direction. When it ends, the other gets `LINGER_S` more."""
         with suppress(Disconnected):
             while data := await source.receive():
+                if source is self._transport:
+                    self._record_input(len(data))
                 await target.send(memoryview(data), lambda: None)
+                del data  # the next read may take minutes
             await target.send_eof()
         self._relaying.deadline = min(self._relaying.deadline, trio.current_time() + LINGER_S)
+
+    def _record_input(self, size: int) -> None:
+        """Hypercorn keeps its latest read, and an incomplete head. It passes other input on, or rejects it."""
+        self._latest_input_size = size
+        self._input_size += size
+        self._input.resize(input_memory(min(self._input_size, HEAD_SIZE_MAX + RECEIVE_SIZE_MAX)))
+
+    def _forget_earlier_input(self) -> None:
+        self._input_size = 0
+        self._record_input(self._latest_input_size)
 
     async def _handle(self, scope: Any, receive: Any, send: Any) -> None:
         """The ASGI app that Hypercorn runs: the listener's app, with the real client and the limits."""
@@ -148,35 +190,48 @@ class HypercornConnection:
                 await send({"type": f"{(await receive())['type']}.complete"})
             return
         scope |= self._scope
+        scope["extensions"] = scope.get("extensions", {}) | {ACCOUNT: self._account}
+        self._listener.look_for_token(self, self._account, Request(scope))
+        size = head_size(scope["raw_path"] + scope["query_string"], scope["headers"])
+        slots = self._requests[self._account.has_token]
         request = trio.CancelScope()
         send = partial(self._send, receive, send, request)
         if not self._active_count:
             self._has_request.set()
             self._handlers_done = trio.Event()
         self._active_count += 1
+        self._forget_earlier_input()
         self._limit.mark_busy(self)
         try:
-            await yield_if_busy()  # one read can hold many HTTP/2 requests
-            with request:
-                if scope["type"] != "http" or scope["raw_path"] in SUPERVISED:
+            with (
+                request,
+                ClearedFrames(),
+                self._account.claim_overhead(REQUEST_SIZE),
+                self._account.claim_buffer(head_memory(size, len(scope["headers"]))),
+            ):
+                await yield_if_busy()  # one read can hold many HTTP/2 requests
+                if scope["type"] == "http" and size > HEAD_SIZE_MAX:
+                    await _respond(send, HEAD_TOO_LARGE)
+                elif scope["type"] != "http" or scope["raw_path"] in SUPERVISED:
                     await self._app(scope, receive, send)
-                elif self._is_reserved or not self._requests.value:
-                    await send({"type": "http.response.start", "status": 503, "headers": OVERLOADED.header_list()})
-                    await send({"type": "http.response.body", "body": OVERLOADED.body})
+                elif self._limit.is_reserved(self) or not slots.value:
+                    await _respond(send, OVERLOADED)
                 else:
-                    async with self._requests:
+                    async with slots:
                         await self._app(scope, receive, send)
         finally:
+            scope |= _WITHOUT_HEAD  # Hypercorn keeps the scope in a reference cycle
             self._active_count -= 1
+            self._forget_earlier_input()
             if not self._active_count:
                 self._limit.mark_idle(self)
                 self._handlers_done.set()
-            if self._is_reserved:
+            if self._limit.is_reserved(self):
                 self._ending.set()
 
     async def _send(self, receive: Any, send: Any, request: trio.CancelScope, message: dict[str, Any]) -> None:
         """Pass on a part of the response. Cancels `request` if the client stops reading it."""
-        if "headers" in message and self._is_reserved:  # h2 removes this header from an HTTP/2 response
+        if "headers" in message and self._limit.is_reserved(self):  # h2 removes this header from an HTTP/2 response
             message = {**message, "headers": [*message["headers"], (b"connection", b"close")]}
         try:
             if message["type"] != "http.response.body" or message.get("more_body"):
@@ -188,20 +243,34 @@ class HypercornConnection:
             request.cancel()
         await trio.lowlevel.checkpoint_if_cancelled()
 
+    def _choose_piece_size(self) -> int:
+        if self._inner.receive_size < LARGE_PIECE_SIZE and self._account.claim_spare(PIECE_COPIES * LARGE_PIECE_SIZE):
+            self._inner.receive_size = LARGE_PIECE_SIZE
+        return self._inner.receive_size
+
     async def _send_in_chunks(self, send: Any, message: dict[str, Any]) -> None:
-        if len(body := message.get("body", b"")) > CHUNK_SIZE:
-            self._limit.begin_sending(self, body)
+        if len(body := message.get("body", b"")) > SMALL_PIECE_SIZE:
+            piece_size = self._choose_piece_size()
+            self._sending_count += 1
             try:
-                for start in range(0, len(body), CHUNK_SIZE):
-                    await yield_if_busy()
-                    self._limit.record_progress(self)
-                    with trio.fail_after(SEND_S):
-                        await send({**message, "body": body[start : start + CHUNK_SIZE], "more_body": True})
+                with self._account.claim_response(body):
+                    for start in range(0, len(body), piece_size):
+                        await yield_if_busy()
+                        self._limit.record_progress(self)
+                        with trio.fail_after(SEND_S):
+                            await send({**message, "body": body[start : start + piece_size], "more_body": True})
             finally:
-                self._limit.end_sending(self, body)
+                self._sending_count -= 1
+                if not self._sending_count:  # HTTP/2 sends several responses at a time
+                    self._limit.end_sending(self)
             message = {**message, "body": b""}
         with trio.fail_after(SEND_S):
             await send(message)
+
+
+async def _respond(send: Any, response: Response) -> None:
+    await send({"type": "http.response.start", "status": response.status, "headers": response.header_list()})
+    await send({"type": "http.response.body", "body": response.body})
 
 
 async def _discard_input(receive: Any) -> None:

@@ -7,7 +7,7 @@ only the Hypercorn versions that are tested.
 """
 
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 import hypercorn.protocol
 import trio
@@ -18,10 +18,22 @@ from hypercorn.protocol.events import Body, StreamClosed
 from hypercorn.protocol.events import Event as StreamEvent
 from hypercorn.protocol.h2 import H2Protocol
 
+from shoal.node.runtime.scheduler import yield_if_busy
+
+PARSED_SIZE_MAX: Final = 16 << 10
+"""Input parsed before other tasks run. A single byte can stand for a whole header, so little input can be much work."""
+
 
 def isolate_streams() -> None:
     """Apply the corrections to every Hypercorn server in this process."""
     hypercorn.protocol.H2Protocol = _Protocol  # type: ignore[attr-defined, assignment]
+
+
+def _split(event: Event) -> list[Event]:
+    if not isinstance(event, RawData) or len(event.data) <= PARSED_SIZE_MAX:
+        return [event]
+    starts = range(0, len(event.data), PARSED_SIZE_MAX)
+    return [RawData(event.data[start : start + PARSED_SIZE_MAX]) for start in starts]
 
 
 class _FinishedStream:
@@ -43,7 +55,9 @@ class _Protocol(H2Protocol):
     async def handle(self, event: Event) -> None:
         """Handle the client's input, then release the senders of streams that it has closed."""
         self._has_input.set()
-        await super().handle(event)
+        for part in _split(event):
+            await yield_if_busy()
+            await super().handle(part)
         for stream_id in self.stream_buffers.keys() - self.streams.keys():
             await self._discard_output(stream_id)
 

@@ -4,6 +4,8 @@ import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from shoal.api.facade.client_memory import ClientMemory
+from shoal.api.http.request import Request
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.sockets import describe_bind_error, listen_tcp, tls_context
@@ -40,6 +42,9 @@ class ListenConfig:
     inherited: Endpoint | None = None
     """The sockets that a service manager has opened for `address`."""
     supervisor: Supervisor = field(default_factory=Supervisor)
+    memory: ClientMemory = field(default_factory=ClientMemory)
+    has_token: Callable[[Request], bool] = lambda _: False
+    """Whether a request carries a valid token, which gives its connection precedence under load."""
 
 
 def load_tls(

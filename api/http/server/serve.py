@@ -75,7 +75,9 @@ class _Server:
         else:
             self.limit = ConnectionLimit(allowed_connections(config.connections_max))
         scheme = "http" if config.tls is None else "https"
-        self._listener = Listener(app, scheme, {CLOSING: self._closing}, self.limit, config.supervisor)
+        self._listener = Listener(
+            app, scheme, {CLOSING: self._closing}, self.limit, config.supervisor, config.memory, config.has_token
+        )
 
     async def accept(self, endpoint: Endpoint, nursery: trio.Nursery, listener: socket) -> None:
         """Accept connections on one of an endpoint's sockets until canceled, and serve them in `nursery`."""

@@ -4,6 +4,7 @@ The plain transport uses a non-blocking socket directly, because every read and 
 loop iteration.
 """
 
+import socket as sockets
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -22,6 +23,8 @@ CLOSE_S: Final = 1.0
 """The time allowed for a TLS alert or closing message."""
 RECORDS_SIZE_MAX: Final = 256 << 10
 """Bytes encrypted at once. The client has `SEND_S` to read them."""
+KERNEL_UNSENT_SIZE_MAX: Final = 128 << 10
+"""Unsent bytes that the kernel may hold. It would take megabytes of each response, outside the agent's budget."""
 TLS_HANDSHAKE_RECORD: Final = b"\x16"
 """The first byte that a TLS client sends. No HTTP request can start with it."""
 
@@ -55,10 +58,13 @@ class Transport(Protocol):
 class PlainTransport:
     """Unencrypted TCP."""
 
-    def __init__(self, connection: socket) -> None:
+    def __init__(self, connection: socket, receive_size: int = RECEIVE_SIZE_MAX) -> None:
         connection.setblocking(False)
+        self.receive_size = receive_size
         if connection.family != AF_UNIX:
             connection.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
+            with suppress(AttributeError, OSError):  # not every system has it; Trio sets it for TLS
+                connection.setsockopt(IPPROTO_TCP, sockets.TCP_NOTSENT_LOWAT, KERNEL_UNSENT_SIZE_MAX)
         self._socket = connection
         self._is_new = True
 
@@ -74,7 +80,7 @@ class PlainTransport:
                 else:
                     await trio.lowlevel.wait_readable(self._socket)
                 await yield_if_busy()
-                return self._socket.recv(RECEIVE_SIZE_MAX)
+                return self._socket.recv(self.receive_size)
             except BlockingIOError:
                 continue
             except (OSError, ValueError, trio.ClosedResourceError, trio.BusyResourceError) as error:

@@ -4,7 +4,8 @@ import pytest
 import trio
 import trio.testing
 
-from shoal.api.http.validation import BODY_SIZE_MAX, DRAIN_SIZE_MAX, QUERY_SIZE_MAX
+from shoal.api.http.upload import BODY_SIZE_MAX, DRAIN_SIZE_MAX
+from shoal.api.http.validation import QUERY_SIZE_MAX
 from tests.api.http_client import RawClient, fetch, fetch_app, make_app, serving
 from tests.api.memory_node import MemoryNode
 from tests.api.observe import snapshot

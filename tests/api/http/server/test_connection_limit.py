@@ -133,24 +133,21 @@ def test_bound_holds(steps: list[tuple[str, int]]) -> None:
     trio.run(run)
 
 
-async def test_unread_responses_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An answer that many read counts once; beyond the bound those go that began first, and one answer always fits."""
-    monkeypatch.setattr("shoal.api.http.server.connection_limit.UNSENT_SIZE_MAX", 250)
-    limit, answers = ConnectionLimit(10), [bytes([number]) * 100 for number in range(4)]
-    connections = enter_many(limit, 6)
-
-    def closed() -> list[int]:
-        return [number for number, connection in enumerate(connections) if connection.aborted_at]
-
-    for connection, answer in zip(connections, (0, 0, 1), strict=False):
-        limit.begin_sending(connection, answers[answer])
-    limit.end_sending(connections[2])
-    limit.begin_sending(connections[3], answers[2])
-    assert closed() == []
-    limit.begin_sending(connections[4], answers[3])
-    assert closed() == [0, 1]
-    limit.begin_sending(connections[5], bytes(300))
-    assert closed() == [0, 1, 3, 4]
+async def test_token_takes_the_slot_of_a_connection_without_one() -> None:
+    limit = ConnectionLimit(3)
+    connections = enter_many(limit, 3)
+    for connection in connections:
+        limit.mark_busy(connection)
+    limit.record_token(connections[0])
+    for expected in ([0, 1, 0], [0, 1, 1]):
+        (new,) = enter_many(limit, 1)
+        limit.mark_busy(new)
+        limit.record_token(new)
+        assert not limit.is_reserved(new)
+        assert [len(connection.aborted_at) for connection in connections] == expected
+    (last,) = enter_many(limit, 1)
+    limit.record_token(last)
+    assert limit.is_reserved(last)
 
 
 async def test_connection_waiting_for_the_scheduler_stays_open(autojump_clock: trio.testing.MockClock) -> None:

@@ -15,7 +15,7 @@ from shoal.api.http.pipeline import GET
 from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls, serve
 from shoal.api.http.server.transport import SEND_S
-from shoal.api.http.validation import BODY_SIZE_MAX
+from shoal.api.http.upload import BODY_SIZE_MAX
 from shoal.protocol.address import Address
 from tests.api.http.slow_writes import SlowWrites
 from tests.api.http_client import HttpResponse, add_routes, make_app, make_consul_app, serving
