@@ -15,6 +15,7 @@ COMMANDS = {
     "largest": ("shoal.benchmarks.scale.largest_command:command", "Simulate a cluster of 10,000 members."),
     "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
     "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
+    "flood": ("shoal.benchmarks.flood.command:command", "Measure the memory of an agent under hostile clients."),
     "discovery": ("shoal.benchmarks.discovery.command:command", "Measure changes to the catalog, and loading it."),
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
     "journal": ("shoal.benchmarks.journal:command", "Measure searches of a full journal."),

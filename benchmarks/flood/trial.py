@@ -1,0 +1,125 @@
+"""Runs loads against one agent of a cluster of three, while a client with a token keeps reading and writing."""
+
+import json
+import re
+import resource
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from shoal.benchmarks.flood.loads import LARGE_SERVICE, WATCHED_SERVICE, Load, Target, run_load
+from shoal.benchmarks.release import SHOAL
+from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.simulations.processes.cluster import measured_cluster
+from shoal.simulations.processes.port_block import free_address
+
+REQUEST_TIMEOUT_S: Final = 30.0
+REQUEST_PAUSE_S: Final = 0.2
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What happened to the agent and to its ordinary client."""
+
+    peak_mib: float = 0.0
+    """The agent's peak resident memory; zero if it has died."""
+    accusations: int = 0
+    """How often a member was suspected or declared failed."""
+    served: int = 0
+    failed: int = 0
+    slowest_s: float = 0.0
+
+
+def run_trial(
+    directory: Path, tree: Path, server: str, loads: Sequence[Load], hold_s: float, cgroup: Path | None = None
+) -> Outcome:
+    """Start the loads together, and keep them up for `hold_s`. The flooded agent runs in `cgroup`, if one is given."""
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    with measured_cluster(directory) as cluster:
+        secret = directory / "rpc.secret"
+        secret.touch(0o600)
+        secret.write_text("the secret of a benchmark")
+        addresses = {"consul_http": free_address(), "rpc": free_address()}
+        options = ("--acl", "--http-server", server, "--consul-http", addresses["consul_http"])
+        agent = cluster.make("flooded", *options, "--rpc", addresses["rpc"], "--rpc-auth-file", str(secret))
+        addresses["http"] = agent.http_bind
+        cluster.make("n2")
+        cluster.make("n3")
+        for one in cluster.agents:
+            one.command = SHOAL
+            one.environ["PYTHONPATH"] = str(tree)
+        cluster.start_made()
+        if cgroup is not None:
+            (cgroup / "cgroup.procs").write_text(str(agent.pid))
+        outcome = trio.run(_flood, _prepare(agent, addresses), loads, hold_s)
+        outcome.accusations = len(cluster.accusations())
+        if not agent.ended:
+            peak = re.findall(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{agent.pid}/status").read_text())
+            outcome.peak_mib = int(peak[0]) / 1_024
+        return outcome
+
+
+def _prepare(agent: AgentProcess, addresses: dict[str, str]) -> Target:
+    target = Target(addresses, agent.token, 0)
+    tags = [f"{number}-{'x' * 4_000}" for number in range(7)]
+    services: list[object] = [{"Name": LARGE_SERVICE, "ID": f"large-{number}", "Tags": tags} for number in range(70)]
+    services += [{"Name": WATCHED_SERVICE, "ID": f"web-{number}", "Port": 80} for number in range(200)]
+    for service in services:
+        _request(target, "PUT", "/v1/agent/service/register", service)
+    time.sleep(1)
+    return Target(addresses, agent.token, int(_request(target, "GET", "/v1/catalog/services") or 0))
+
+
+def _request(target: Target, method: str, path: str, body: object = None) -> str | None:
+    """Send a request to Consul's listener on a new connection, and return the index of its response."""
+    connection = HTTPConnection(target.addresses["consul_http"], timeout=REQUEST_TIMEOUT_S)
+    try:
+        connection.request(method, path, None if body is None else json.dumps(body), {"X-Consul-Token": target.token})
+        response = connection.getresponse()
+        content = response.read()
+    finally:
+        connection.close()
+    if response.status != 200:
+        raise HTTPException(f"{method} {path}: {response.status} {content[:200]!r}")
+    return response.getheader("X-Consul-Index")
+
+
+async def _flood(target: Target, loads: Sequence[Load], hold_s: float) -> Outcome:
+    outcome = Outcome()
+    async with trio.open_nursery() as clients:
+        clients.start_soon(_use_ordinarily, target, outcome)
+        async with trio.open_nursery() as starting:
+            for load in loads:
+                starting.start_soon(run_load, clients, load, target)
+        await trio.sleep(hold_s / 2)
+        change = {"Name": WATCHED_SERVICE, "ID": "web-0", "Port": 81}
+        await _count_request(target, outcome, "PUT", "/v1/agent/service/register", change)
+        await trio.sleep(hold_s / 2)
+        clients.cancel_scope.cancel()
+    return outcome
+
+
+async def _use_ordinarily(target: Target, outcome: Outcome) -> None:
+    """Its write repeats a registration, so that it wakes no watcher."""
+    unchanged = {"Name": WATCHED_SERVICE, "ID": "web-1", "Port": 80}
+    while True:
+        await _count_request(target, outcome, "GET", f"/v1/health/service/{WATCHED_SERVICE}")
+        await _count_request(target, outcome, "PUT", "/v1/agent/service/register", unchanged)
+        await trio.sleep(REQUEST_PAUSE_S)
+
+
+async def _count_request(target: Target, outcome: Outcome, method: str, path: str, body: object = None) -> None:
+    began = time.monotonic()
+    try:
+        await trio.to_thread.run_sync(_request, target, method, path, body)
+    except (OSError, HTTPException):
+        outcome.failed += 1
+    else:
+        outcome.served += 1
+    outcome.slowest_s = max(outcome.slowest_s, time.monotonic() - began)
