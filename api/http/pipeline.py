@@ -160,6 +160,7 @@ class HandlerRunner:
                     response = await run_job(request.call, handler, disconnect)
                 return response
             except MustWait as pending:
+                pending.__traceback__ = None  # its frames would keep the request in a reference cycle
                 if not await self._wait(request, pending, disconnect):
                     raise Abandoned from None
 
