@@ -56,14 +56,21 @@ _log: Final = logging.getLogger("shoal.agent")
 class Claim:
     """Memory that a connection holds until the end of a `with` block."""
 
-    __slots__ = ("account", "key", "pool", "size")
+    __slots__ = ("account", "is_buffer", "key", "size")
 
-    def __init__(self, account: "Account", pool: "_Pool", key: Hashable = None) -> None:
+    def __init__(self, account: "Account", key: Hashable = None, *, is_buffer: bool) -> None:
         self.account = account
-        self.pool = pool
+        self.is_buffer = is_buffer
         self.key = key
         """Claims with the same key are for the same object, which counts once."""
         self.size = 0
+
+    @property
+    def pool(self) -> "_Pool":
+        """The pool that the claim counts in. It changes when the connection presents a token."""
+        memory = self.account.memory
+        pools = memory.with_token if self.account.has_token else memory.without_token
+        return pools.buffers if self.is_buffer else pools.connections
 
     def resize(self, size: int) -> Self:
         """Claim `size` bytes from now on. This may close other connections, or this one if it is the oldest."""
@@ -129,30 +136,27 @@ class Account:
         """Canceled to close the connection."""
         self.has_token = False
         self.claims: dict[Claim, None] = {}
-        self._pools = memory.without_token
 
     def record_token(self) -> None:
         """Record that the client has presented a valid token. That lasts as long as the connection."""
-        self.has_token = True
-        old = self._pools
-        self._pools = self.memory.with_token
-        for claim in tuple(self.claims):
-            size = claim.size
+        sizes = {claim: claim.size for claim in self.claims}
+        for claim in sizes:
             claim.pool.resize(claim, 0)
-            claim.pool = self._pools.buffers if claim.pool is old.buffers else self._pools.connections
+        self.has_token = True
+        for claim, size in sizes.items():
             claim.pool.resize(claim, size)
 
     def claim_overhead(self, size: int) -> Claim:
         """Claim the estimated size of the objects behind a connection or an ordinary request."""
-        return Claim(self, self._pools.connections).resize(size)
+        return Claim(self, is_buffer=False).resize(size)
 
     def claim_buffer(self, size: int = 0) -> Claim:
         """Claim memory whose size the client decides."""
-        return Claim(self, self._pools.buffers).resize(size)
+        return Claim(self, is_buffer=True).resize(size)
 
     def claim_response(self, data: bytes) -> Claim:
         """Claim a response that other connections may be sending too."""
-        return Claim(self, self._pools.buffers, id(data)).resize(len(data) * RESPONSE_FACTOR)
+        return Claim(self, id(data), is_buffer=True).resize(len(data) * RESPONSE_FACTOR)
 
     def claim_spare(self, size: int) -> bool:
         """Claim memory that only makes the connection faster, for as long as it lasts. Return False if it is scarce."""

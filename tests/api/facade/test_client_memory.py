@@ -91,3 +91,14 @@ async def test_shared_response_counts_once_and_any_one_response_fits(memory):
         accounts.open().claim_response(bytes(10 // RESPONSE_FACTOR))
         assert (accounts.closed(), memory.size) == ([0], 30)
     assert memory.size == 0
+
+
+async def test_claim_that_was_empty_when_the_token_came_counts_as_with_a_token(memory):
+    with Accounts(memory) as accounts:
+        account = accounts.open()
+        claim = account.claim_buffer()
+        account.record_token()
+        claim.resize(10)
+        for _ in range(20):
+            accounts.open().claim_buffer(100)
+        assert 0 not in accounts.closed()
