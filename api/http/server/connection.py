@@ -140,7 +140,8 @@ class Connection:
     """Serves one client's requests in order, until either side closes."""
 
     _account: Account
-    """Set by `run`."""
+    _input: Claim
+    """The memory of what has been read for the current request, or ahead of it. Both are set by `run`."""
 
     def __init__(
         self, transport: Transport, listener: Listener, client: tuple[str, int], server: tuple[str, int]
@@ -173,6 +174,7 @@ class Connection:
         self._limit.add(self)
         try:
             with self._listener.open_account(self, CONNECTION_SIZE) as self._account, suppress(Disconnected):
+                self._input = self._account.claim_buffer()
                 await self._serve_requests()
         finally:
             self._limit.remove(self)
@@ -189,11 +191,16 @@ class Connection:
                 data = await self._replay(cached)
                 if not data:
                     continue
-            with self._account.claim_buffer() as unparsed:
-                if not await self._parse(data, unparsed):
-                    await self._linger()
-                    return
+            if not await self._parse(data):
+                await self._linger()
+                return
             del data  # the connection may now stay idle for minutes
+            self._input.resize(0)
+
+    def feed(self, data: bytes) -> None:
+        """Pass input to the parser and claim it. The claim only grows, because the request keeps its first read."""
+        self.parser.receive_data(data)
+        self._input.resize(max(self._input.size, input_memory(len(self.parser.trailing_data[0]))))
 
     async def send(self, data: bytes) -> None:
         """Send all of `data`.
@@ -226,11 +233,10 @@ class Connection:
         """Return when the client has disconnected. Pipelined requests are read into the parser in the meantime."""
         self._has_waited = True
         size = len(self.parser.trailing_data[0])
-        with suppress(Disconnected), self._account.claim_buffer() as pipelined:
+        with suppress(Disconnected):
             while size < PIPELINED_SIZE_MAX and (data := await self.transport.receive()):
-                self.parser.receive_data(data)
+                self.feed(data)
                 size += len(data)
-                pipelined.resize(input_memory(size))
             if size < PIPELINED_SIZE_MAX and self.client_state is ClientState.OPEN:
                 self.client_state = ClientState.HALF_CLOSED
             await trio.sleep(HALF_CLOSED_S if size < PIPELINED_SIZE_MAX else PIPELINED_S)
@@ -258,7 +264,7 @@ class Connection:
             self.parser = make_server_parser(HEAD_SIZE_MAX)
         return pipelined
 
-    async def _parse(self, data: bytes, unparsed: Claim) -> bool:
+    async def _parse(self, data: bytes) -> bool:
         """Serve the requests that begin in `data`, reading more as needed. Return whether to keep the connection."""
         if data and not (data := data.lstrip(b"\r\n")):  # RFC 9112, 2.2: empty lines before a request are ignored
             return True
@@ -270,8 +276,7 @@ class Connection:
             if line_count > LINES_MAX and self.parser.their_state is h11.IDLE:
                 await self._reject(h11.RemoteProtocolError("too many headers", error_status_hint=431), start)
                 return False
-            self.parser.receive_data(data)
-            unparsed.resize(input_memory(len(self.parser.trailing_data[0])))
+            self.feed(data)
             while True:
                 self._escape_target()
                 try:
@@ -435,7 +440,7 @@ class _Exchange:
             if self._parser.they_are_waiting_for_100_continue:
                 go_on = h11.InformationalResponse(status_code=100, headers=[], reason=b"Continue")
                 await self._connection.send(self._parser.send(go_on) or b"")
-            self._parser.receive_data(await self._connection.transport.receive())
+            self._connection.feed(await self._connection.transport.receive())
 
     async def send(self, message: dict[str, Any]) -> None:
         """Send the head together with the first part of the body. Do nothing once the client has disconnected."""

@@ -137,6 +137,22 @@ async def test_long_heads_are_bounded(tmp_path, server):
                 await agent.watch(f"X-Padding: {'x' * 60_000}\r\n")
 
 
+@pytest.mark.parametrize(
+    ("framing", "rest"),
+    [("Content-Length: 1", b"xGET /"), ("Transfer-Encoding: chunked", b"0\r\nX-Trailer: ")],
+    ids=["next request", "trailer"],
+)
+async def test_input_that_arrives_with_a_body_is_claimed(tmp_path, framing, rest):
+    async with running(tmp_path) as agent:
+        client = await agent.connect(
+            agent.http, f"GET /livez HTTP/1.1\r\nHost: localhost\r\n{framing}\r\n\r\n".encode()
+        )
+        await wait_all_tasks_blocked(0.05)
+        await client.send(rest + b"x" * 60_000)
+        await wait_all_tasks_blocked(0.05)
+        assert agent.node.client_memory.size > 60_000
+
+
 @both_servers
 async def test_head_is_freed_when_its_client_disconnects(tmp_path, server):
     async with running(tmp_path, server) as agent:
