@@ -27,7 +27,9 @@ from typing import Final, NamedTuple, Self
 
 import trio
 
+from shoal.node.process.heap import trim_heap
 from shoal.node.runtime.frames import ClearedFrames
+from shoal.node.runtime.scheduler import has_precedence
 
 MIB: Final = 1 << 20
 
@@ -39,15 +41,17 @@ class Shares(NamedTuple):
     connections: int
 
 
-WITHOUT_TOKEN: Final = Shares(buffers=16 * MIB, connections=32 * MIB)
-WITH_TOKEN: Final = Shares(buffers=48 * MIB, connections=160 * MIB)
-"""The latter is 2,000 blocking queries over TLS. With 256 MiB in all, an agent fits in a pod of 512 MiB."""
+WITHOUT_TOKEN: Final = Shares(buffers=8 * MIB, connections=24 * MIB)
+WITH_TOKEN: Final = Shares(buffers=40 * MIB, connections=160 * MIB)
+"""The latter is 2,000 blocking queries over TLS. With 232 MiB in all, an agent fits in a pod of 512 MiB."""
 
 RESPONSE_FACTOR: Final = 2
 """The memory claimed per byte of a response. Large buffers leave gaps in the heap that the process cannot return."""
 SPARE_SIZE_MAX: Final = 32 * MIB
 """Memory counts as scarce once this much is claimed."""
 
+TRIM_INTERVAL_S: Final = 0.25
+"""While connections are being closed, their memory is returned to the system this often. That takes milliseconds."""
 WARNING_INTERVAL_S: Final = 60.0
 
 _log: Final = logging.getLogger("shoal.agent")
@@ -181,6 +185,7 @@ class ClientMemory:
         self.with_token = _Pools(*map(_Pool, with_token))
         self._pools = (*self.without_token, *self.with_token)
         self._size_max = sum(pool.share for pool in self._pools)
+        self._next_trim = -inf
         self._next_warning = -inf
 
     @property
@@ -192,6 +197,7 @@ class ClientMemory:
     def open_account(self, size: int, is_idle: Callable[[], bool] = lambda: False) -> Iterator[Account]:
         """Serve a connection that takes `size` bytes while idle. The block is canceled if it must be closed."""
         account = Account(self, is_idle)
+        has_precedence.set(lambda: account.has_token)  # each connection has a task of its own
         try:
             with account.scope, ClearedFrames(), account.claim_overhead(size):
                 yield account
@@ -202,6 +208,7 @@ class ClientMemory:
         """Close connections until the claims fit."""
         while self.size > self._size_max and (account := self._choose_account()):
             account.close()
+            self._trim()
             self._warn()
 
     def _choose_account(self) -> Account | None:
@@ -212,6 +219,12 @@ class ClientMemory:
                 idle = (claim for claim in connections.claims if claim.account.is_idle())
                 return next(idle, next(iter(connections.claims))).account
         return None
+
+    def _trim(self) -> None:
+        now = trio.current_time()
+        if now >= self._next_trim:
+            self._next_trim = now + TRIM_INTERVAL_S
+            trim_heap()
 
     def _warn(self) -> None:
         now = trio.current_time()

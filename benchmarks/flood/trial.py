@@ -3,6 +3,7 @@
 import json
 import re
 import resource
+import sys
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -118,7 +119,8 @@ async def _count_request(target: Target, outcome: Outcome, method: str, path: st
     began = time.monotonic()
     try:
         await trio.to_thread.run_sync(_request, target, method, path, body)
-    except (OSError, HTTPException):
+    except (OSError, HTTPException) as error:
+        print(f"An ordinary request failed after {time.monotonic() - began:.1f} s: {error!r}", file=sys.stderr)
         outcome.failed += 1
     else:
         outcome.served += 1

@@ -5,7 +5,8 @@ sockets and timers again, so a ping waits for all the work in the current loop i
 is suspected. The scheduler enforces four rules:
 
 1. **An iteration has a time budget.** A task calls `yield_if_busy` before it does work for a client. Once the iteration
-   has run for `BUDGET_S`, such tasks queue for a later one. The engine never queues.
+   has run for `BUDGET_S`, such tasks queue for a later one. Clients with a token have a queue of their own, so a flood
+   without one cannot starve them. The engine never queues.
 2. **Long work is resumable.** Work that grows with the cluster is a job: a generator that yields after each entry
    (`Steps`). `run_job` runs it for `SLICE_S` per iteration. Jobs that need several slices run one at a time, which also
    bounds their memory.
@@ -25,6 +26,7 @@ import heapq
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Hashable, Iterable, Sequence
 from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from math import inf
 from time import thread_time
@@ -70,6 +72,10 @@ Trigger: TypeAlias = Callable[[], Awaitable[object]]
 """Returns when something has happened, such as a client's disconnect."""
 
 
+has_precedence: ContextVar[Callable[[], bool]] = ContextVar("has_precedence", default=lambda: False)
+"""Returns whether the current task works for a client with a token."""
+
+
 class Abandoned(Exception):
     """A job was dropped from the queue because its client has gone."""
 
@@ -99,7 +105,7 @@ class _Scheduler(trio.abc.Instrument):
         self._slice_end_cpu_s = 0.0
         self._cpu_outside_jobs_s = 0.0
         self._iteration_start = self._now()
-        self._polling_slots = trio.Semaphore(POLLING_MAX)
+        self._polling_slots = {precedence: trio.Semaphore(POLLING_MAX) for precedence in (False, True)}
         self._waiting: OrderedDict[trio.lowlevel.Task, None] = OrderedDict()
         """The tasks that wait for budget, in arrival order. Trio may wake those that get a slot in another order."""
         self._has_head_run = False
@@ -125,7 +131,7 @@ class _Scheduler(trio.abc.Instrument):
         task = trio.lowlevel.current_task()
         self._waiting[task] = None
         try:
-            async with self._polling_slots:
+            async with self._polling_slots[has_precedence.get()()]:
                 await trio.lowlevel.checkpoint()
                 while not self._may_run(task, may_overtake):
                     await trio.lowlevel.checkpoint()
@@ -173,6 +179,7 @@ class _Scheduler(trio.abc.Instrument):
 
     async def _drain(self) -> None:
         """Run the queued jobs. One task runs them all, so that a backlog of cheap jobs clears in a single iteration."""
+        has_precedence.set(lambda: True)  # or every job would wait for a whole round of a flood
         while self._jobs:
             job = next(iter(self._jobs))
             if job.has_started:

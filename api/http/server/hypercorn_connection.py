@@ -288,6 +288,8 @@ class _Config(hypercorn.Config):
     keep_alive_max_requests = sys.maxsize
     h11_max_incomplete_size = h2_max_header_list_size = HEAD_SIZE_MAX
     h2_max_concurrent_streams = STREAMS_MAX
+    max_app_queue_size = 3
+    """Each entry can hold 64 KiB of a body. A short body, its end and a disconnect fit even if the app reads none."""
 
     def __init__(self, listener: socket.socket) -> None:
         self._listener = listener

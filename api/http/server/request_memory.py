@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Final
 
 CONNECTION_SIZE: Final = 6 << 10
-HYPERCORN_CONNECTION_SIZE: Final = 52 << 10
-TLS_SIZE: Final = 40 << 10
+HYPERCORN_CONNECTION_SIZE: Final = 46 << 10
+TLS_SIZE: Final = 36 << 10
 """What TLS adds to a connection."""
 REQUEST_SIZE: Final = 34 << 10
 """A waiting request with an ordinary head."""

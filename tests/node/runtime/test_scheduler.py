@@ -7,6 +7,7 @@ import pytest
 import trio
 from trio.testing import MockClock, assert_no_checkpoints, wait_all_tasks_blocked
 
+from shoal.node.runtime import scheduler
 from shoal.node.runtime.scheduler import (
     BACKOFF_FACTOR,
     BUDGET_S,
@@ -177,3 +178,23 @@ async def test_job_is_charged_for_the_cpu_time_of_all_its_slices() -> None:
     began = trio.current_time()
     await run_job(iter, backoff.measure("key", 1, job()))
     assert backoff.remaining_s("key", 2) + trio.current_time() - began > BACKOFF_FACTOR * EXPENSIVE_S
+
+
+async def test_client_with_a_token_does_not_wait_for_a_flood_without_one(mock_clock: MockClock) -> None:
+    order = []
+
+    async def serve(has_token: bool) -> None:
+        scheduler.has_precedence.set(lambda: has_token)
+        mock_clock.jump(2 * scheduler.BUDGET_S)
+        await scheduler.yield_if_busy()
+        mock_clock.jump(scheduler.BUDGET_S / 4)
+        order.append(has_token)
+
+    await scheduler.yield_if_busy()
+    async with trio.open_nursery() as nursery:
+        for _ in range(2_000):
+            nursery.start_soon(serve, False)
+        await trio.lowlevel.checkpoint()
+        await trio.lowlevel.checkpoint()
+        nursery.start_soon(serve, True)
+    assert order.index(True) < 1_000
