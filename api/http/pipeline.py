@@ -1,6 +1,6 @@
 """Runs a route's handler within the node's limits, once Quart has dispatched a request to it (see `quart_app`).
 
-The servers use this module before Quart is loaded, so it must not import Quart.
+An embedded node imports the servers on the program's event loop, and they use this module, so it must not import Quart.
 
 A handler takes a `Request` and the path parameters, and is one of two kinds:
 

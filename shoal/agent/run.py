@@ -5,7 +5,7 @@ import os
 import shlex
 import signal
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from importlib import import_module
@@ -52,6 +52,7 @@ async def run_agent(config: Config, reload: Callable[[], Config] | None = None) 
 
     Raises:
         ConfigError: the TLS files or the handlers cannot be used; nothing was started.
+        InvalidRequest: a library that HTTP needs is missing; nothing was started.
     """
     log.configure(config.log_level, as_json=config.log_json)
     sockets = take_sockets(config)
@@ -109,7 +110,6 @@ class _Agent:
         self._shutdown = trio.Event()
         self._has_started = trio.Event()
         self._is_restarting = False
-        self._load_apps: Callable[[], Awaitable[None]] | None = None
         self._url: str | None = None
         self._certificate: str | None = None
 
@@ -173,7 +173,6 @@ class _Agent:
                 inherited=self._inherited,
             )
             self._reloader.prepare_tls = listening.prepare_tls
-            self._load_apps = partial(listening.load_apps_after, self._node.completeness.wait_readable)
             scheme = "https" if self._config.uses_tls else "http"
             urls |= _describe_listener("http", listening.http, f"{scheme}://")
             urls |= _describe_listener("consul_http", listening.consul_http, f"{scheme}://")
@@ -236,14 +235,11 @@ class _Agent:
         self._reloader.on_applied = warning.on_config
 
     async def _become_ready(self) -> None:
-        """Load the HTTP apps, then notify the service manager."""
+        """Notify the service manager, then wait for the first sync."""
         node = self._node
-        sync_deadline = trio.current_time() + FIRST_SYNC_S
-        if self._load_apps is not None:
-            await self._load_apps()
         if not node.ending.is_set():
             self._notifier.ready(f"{node.config.name} at {node.address}")
-        with trio.move_on_at(sync_deadline):
+        with trio.move_on_after(FIRST_SYNC_S):
             await node.completeness.wait_readable()
         self._has_started.set()
 

@@ -23,7 +23,7 @@ STOP_GRACE_S = 20
 """On a saturated machine a start takes six seconds, which with the downtime would exceed the default of ten."""
 TIMEOUT_S = 60
 DELAYED_AGENT = """
-import os, time, shoal.agent.dns, shoal.agent.http, shoal.agent.run, shoal.cli.agent
+import os, time, shoal.agent.dns, shoal.agent.http, shoal.agent.run, shoal.api.app, shoal.cli.agent
 time.sleep(max(0, float(os.environ["START_AT"]) - time.monotonic()))
 shoal.cli.main()
 """

@@ -86,7 +86,6 @@ async def test_an_inherited_socket_is_supplemented_by_the_other_addresses(nurser
     node = MemoryNode(http=f"127.0.0.1:{port},127.0.0.2:{port},127.0.0.1:0")
     inherited = match_sockets([passed], node.config)
     listening = await open_listeners(nursery, node, node.config, trio.Event(), inherited=inherited)
-    await listening.load_apps()
     assert [await is_served(address) for address in each_address(listening.http)] == [True] * 3
 
 
