@@ -17,6 +17,7 @@ COMMANDS = {
     "http": ("shoal.benchmarks.http.command:command", "Measure HTTP throughput and failure detection under load."),
     "flood": ("shoal.benchmarks.flood.command:command", "Measure the memory of an agent under hostile clients."),
     "discovery": ("shoal.benchmarks.discovery.command:command", "Measure changes to the catalog, and loading it."),
+    "restart": ("shoal.benchmarks.restart.command:command", "Count the lookups that fail while agents restart."),
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
     "journal": ("shoal.benchmarks.journal:command", "Measure searches of a full journal."),
     "status": ("shoal.benchmarks.status:command", "Measure how long `shoal status` takes in a real cluster."),

@@ -63,7 +63,7 @@ def fill(shoal: ShoalAgents, catalog: Catalog, first_options: Sequence[str] = ()
     agents = shoal.start()
     wait_until_quiet(agents)
     for agent in agents:
-        with closing(Api(agent.port)) as api:
+        with closing(Api(agent.port, agent.enter)) as api:
             wait_for_count(api, ALL_CHECKS, catalog.check_count)
     return agents
 
