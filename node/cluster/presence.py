@@ -140,18 +140,14 @@ class Presence:
 
     @property
     def _has_synced(self) -> bool:
-        """Whether a starting node knows enough to be ready.
+        """Whether a starting node serves the catalog, and knows enough to be ready.
 
         Peers in doubt do not make a node unready, because its clients may be cut off together with it.
         """
-        if self._peers.is_provisional:
+        if self._peers.is_provisional or self._completeness.view is View.WAITING:
             return False
-        first_sync = self._peers.first_sync
         has_peers = self._membership.live_count > 1
-        if self._completeness.view is not View.WAITING:
-            return first_sync is FirstSync.DONE or not has_peers
-        # If only facts are outstanding, they are on their way, and reads wait for them.
-        return has_peers if first_sync is FirstSync.JOINING else self._knows_members
+        return self._peers.first_sync is FirstSync.DONE or not has_peers
 
     @property
     def _knows_members(self) -> bool:
