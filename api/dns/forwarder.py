@@ -30,15 +30,14 @@ EDNS_SIZE: Final = 1_232
 CLIENTS_CACHED_MAX: Final = 1_024
 """Parsing a client's address takes about as long as a cached response."""
 
+ReadCatalog = Callable[[DnsQuery], Awaitable[Answer]]
+
 
 class Forwarder:
     """Decides who may use the recursors, and what becomes of their replies."""
 
-    def __init__(
-        self, options: Options, recursors: Recursors, read_catalog: Callable[[DnsQuery], Awaitable[Answer]]
-    ) -> None:
+    def __init__(self, options: Options, recursors: Recursors) -> None:
         self._recursors = recursors
-        self._read_catalog = read_catalog
         self._networks = tuple(map(ip_network, options.recursion_networks))
         self._domains = [dns.name.Name((*domain, "")) for domain in options.domains]
         self._first_labels = [encode_name(domain[:1])[:-1] for domain in options.domains]
@@ -52,29 +51,33 @@ class Forwarder:
             ip = ip.ipv4_mapped or ip
         return ip.is_loopback or any(ip in network for network in self._networks)
 
-    async def respond(self, query: DnsQuery, local: Answer, is_tcp: bool, size_max: int) -> bytes | Answer:
+    async def respond(
+        self, query: DnsQuery, local: Answer, is_tcp: bool, size_max: int, read: ReadCatalog
+    ) -> bytes | Answer:
         """Complete a local answer, or else forward the query. Return a reply to relay, or an answer to pack."""
         chain = Chain(query, self._is_own)
         try:
             if not local.outside_target:
-                return await self._forward(query, chain, is_tcp, size_max)
-            answer = await self._complete(query, chain, await run_job(chain.add_local, local))
+                return await self._forward(query, chain, is_tcp, size_max, read)
+            answer = await self._complete(query, chain, await run_job(chain.add_local, local), read)
         except (dns.exception.DNSException, struct.error):
             return Answer(Rcode.SERVFAIL)
         # The response code for a local name depends only on that name, even if its target does not exist.
         return replace(answer, rcode=Rcode.NOERROR) if answer.rcode == Rcode.NXDOMAIN else answer
 
-    async def _forward(self, query: DnsQuery, chain: Chain, is_tcp: bool, size_max: int) -> bytes | Answer:
+    async def _forward(
+        self, query: DnsQuery, chain: Chain, is_tcp: bool, size_max: int, read: ReadCatalog
+    ) -> bytes | Answer:
         reply = await self._recursors.resolve(query, is_tcp)
         if reply and is_truncated(reply) and (not self._truncate or self._mentions_domain(reply)):
             reply = await self._recursors.resolve(query, is_tcp=True)
         if not reply:
             return Answer(Rcode.SERVFAIL)
         if len(reply) > size_max or (self._mentions_domain(reply) and await run_job(chain.concerns_catalog, reply)):
-            return await self._complete(query, chain, await self._add_reply(query, chain, reply))
+            return await self._complete(query, chain, await self._add_reply(query, chain, reply, read), read)
         return reply[:3] + bytes([reply[3] | RA]) + reply[4:]
 
-    async def _complete(self, query: DnsQuery, chain: Chain, answer: Answer) -> Answer:
+    async def _complete(self, query: DnsQuery, chain: Chain, answer: Answer, read: ReadCatalog) -> Answer:
         """Look up the outside targets of an answer, until its chain ends."""
         for _ in range(CROSSINGS_MAX):
             if not answer.outside_target:
@@ -85,15 +88,15 @@ class Forwarder:
                 reply = await self._recursors.resolve(sent, is_tcp=True)
             if not (reply and is_answer(reply)):
                 return Answer(Rcode.SERVFAIL)
-            answer = await self._add_reply(query, chain, reply)
+            answer = await self._add_reply(query, chain, reply, read)
         return Answer(Rcode.SERVFAIL) if answer.outside_target else answer
 
-    async def _add_reply(self, query: DnsQuery, chain: Chain, reply: bytes) -> Answer:
+    async def _add_reply(self, query: DnsQuery, chain: Chain, reply: bytes, read: ReadCatalog) -> Answer:
         """Add a reply to the chain, and then the catalog's answer if the reply leads there."""
         answer: Answer | None = await run_job(chain.add_reply, reply)
         if answer is not None:
             return answer
-        local = await self._read_catalog(_ask_for(chain.name, query))
+        local = await read(_ask_for(chain.name, query))
         if local.rcode == Rcode.SERVFAIL:
             return local
         completed: Answer = await run_job(chain.add_local, local)

@@ -1,36 +1,49 @@
-"""Holds the queries that queued up during a restart until the new process has synced its catalog."""
+"""Holds queries while a starting node loads its catalog, within limits of their own.
+
+A load can outlast a client's patience: glibc repeats a query after 5 s, and gives up after 10. The oldest held query is
+therefore the one that is least likely to have a client, and a new query takes its place when the limit is reached.
+"""
 
 from typing import Final
 
 import trio
 
-from shoal.api.dns.query import DnsQuery
-from shoal.api.dns.records import Answer, decode_name
-from shoal.api.dns.responder import Responder
-from shoal.api.dns.zone import Options
-from shoal.api.facade import Facade
+from shoal.node.view.completeness import Completeness
 
-HOLD_S: Final = 3.0
-"""Counted from startup and not per query, so that a node that cannot sync goes on to fail queries at once."""
+UDP_HELD_MAX: Final = 1_024
+"""Enough for 200 lookups a second until their clients repeat them. Each costs a task of a few KiB."""
+TCP_HELD_MAX: Final = 64
+"""Each may keep a connection open, so this leaves half of the server's connections to other queries."""
 
 
-class HoldingResponder(Responder):
-    """The responder for inherited sockets. Names that the catalog cannot contain never wait."""
+class HeldQueries:
+    """The queries of one transport that wait for the catalog."""
 
-    def __init__(self, facade: Facade, options: Options) -> None:
-        super().__init__(facade, options)
-        self._hold_until = trio.current_time() + HOLD_S
+    def __init__(self, completeness: Completeness, count_max: int) -> None:
+        self._completeness = completeness
+        self._count_max = count_max
+        self._waits: dict[trio.CancelScope, None] = {}
+        """The oldest first."""
+        self._is_closed = False
 
-    def respond_now(self, query: DnsQuery, *, is_tcp: bool, client: str = "") -> bytes | None:
-        return None if self._is_held(query) else super().respond_now(query, is_tcp=is_tcp, client=client)
+    async def hold(self) -> bool:
+        """Wait as `Completeness.wait_for_load` does. Return false if a newer query has displaced this one."""
+        if self._is_closed:
+            return True
+        if len(self._waits) >= self._count_max:
+            oldest = next(iter(self._waits))
+            del self._waits[oldest]
+            oldest.cancel()
+        with trio.CancelScope() as wait:
+            self._waits[wait] = None
+            try:
+                await self._completeness.wait_for_load()
+            finally:
+                self._waits.pop(wait, None)
+        return self._is_closed or not wait.cancelled_caught
 
-    async def _answer(self, query: DnsQuery) -> Answer:
-        if self._is_held(query):
-            with trio.move_on_at(self._hold_until):
-                await self._catalog.completeness.wait_readable()
-        return await super()._answer(query)
-
-    def _is_held(self, query: DnsQuery) -> bool:
-        if self._catalog.completeness.is_readable or trio.current_time() >= self._hold_until:
-            return False
-        return bool(query.question and self._zone.domain_of(decode_name(query.name)))
+    def close(self) -> None:
+        """End every wait, and hold no further query."""
+        self._is_closed = True
+        for wait in self._waits:
+            wait.cancel()

@@ -6,6 +6,7 @@ an answer is a job of the scheduler, because the work grows with the cluster.
 
 from collections import OrderedDict
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import trio
@@ -14,6 +15,7 @@ from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
 from shoal.api.dns.forwarder import Forwarder
+from shoal.api.dns.holding import TCP_HELD_MAX, UDP_HELD_MAX, HeldQueries
 from shoal.api.dns.query import OPCODE, DnsQuery
 from shoal.api.dns.records import Answer, decode_name
 from shoal.api.dns.recursors import Recursors
@@ -38,6 +40,10 @@ _OUTSIDE: Final = Answer(Rcode.REFUSED)
 """The local answer for a name outside the domains."""
 
 
+class Displaced(Exception):
+    """A held UDP query has made room for a newer one. It gets no response, which would also fail its repetition."""
+
+
 @dataclass(slots=True)
 class _Entry:
     answer: Answer
@@ -58,16 +64,23 @@ class Responder:
         self._zone = Zone(facade, options)
         self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
         self._recursors = Recursors(options.recursors, facade.supervisor)
-        self._forwarder = Forwarder(options, self._recursors, self._answer) if options.recursors else None
+        self._forwarder = Forwarder(options, self._recursors) if options.recursors else None
+        self._held_udp = HeldQueries(facade.catalog.completeness, UDP_HELD_MAX)
+        self._held_tcp = HeldQueries(facade.catalog.completeness, TCP_HELD_MAX)
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Host the exchanges with recursors until canceled. If there are any, start this before the first query."""
         await self._recursors.run(task_status)
 
+    def stop_holding(self) -> None:
+        """Fail the queries that wait for the catalog, and later ones, because the listener is shutting down."""
+        self._held_udp.close()
+        self._held_tcp.close()
+
     def respond_now(self, query: DnsQuery, *, is_tcp: bool, client: str = "") -> bytes | None:
         """Return the response if it is an error or is cached; otherwise call `respond`."""
         answer = self._answer_now(query)
-        if answer is None or self._should_wait(query, answer):
+        if answer is None or self._should_hold(answer) or self._should_wait(query, answer):
             return None
         if self._forwarder is not None and self._needs_recursor(query, answer, client):
             return None
@@ -78,24 +91,50 @@ class Responder:
 
         Args:
             client: The sender's IP address. Without it, outside names are refused.
+
+        Raises:
+            Displaced: only for UDP.
         """
-        answer = await self._answer(query)
+        read_catalog = partial(self._answer, is_tcp=is_tcp)
+        answer = await self._read(query)
+        # A reverse name may be an outside one, so the recursors are asked before it waits for the catalog.
+        is_wait_deferred = self._should_hold(answer) and self._needs_recursor(query, answer, client)
+        if not is_wait_deferred:
+            answer = await self._improve(query, answer, is_tcp)
         if self._forwarder is None or not self._needs_recursor(query, answer, client):
             return self._pack(query, answer, is_tcp, client)
-        reply = await self._forwarder.respond(query, answer, is_tcp, TCP_SIZE_MAX if is_tcp else udp_size(query))
+        size_max = TCP_SIZE_MAX if is_tcp else udp_size(query)
+        reply = await self._forwarder.respond(query, answer, is_tcp, size_max, read_catalog)
+        rcode = reply.rcode if isinstance(reply, Answer) else rcode_of(reply)
+        if is_wait_deferred and rcode != Rcode.NOERROR:
+            local = await read_catalog(query)
+            if local.rcode == Rcode.NOERROR:
+                return self._pack(query, local, is_tcp, client)
         if isinstance(reply, Answer):
             return self._pack(query, reply, is_tcp, client, is_own=bool(answer.outside_target))
-        self._count(rcode_of(reply), is_truncated(reply))
+        self._count(rcode, is_truncated(reply))
         return reply
 
-    async def _answer(self, query: DnsQuery) -> Answer:
+    async def _answer(self, query: DnsQuery, *, is_tcp: bool) -> Answer:
         """Return what the catalog alone says."""
-        answer = await self._read(query)
+        return await self._improve(query, await self._read(query), is_tcp)
+
+    async def _improve(self, query: DnsQuery, answer: Answer, is_tcp: bool) -> Answer:
+        """If the answer is an error that facts on their way may replace, wait for those and read the catalog again."""
+        if self._should_hold(answer):
+            has_kept_place = await (self._held_tcp if is_tcp else self._held_udp).hold()
+            if not (has_kept_place or is_tcp):
+                raise Displaced
+            answer = await self._read(query)
         if not self._should_wait(query, answer):
             return answer
         with trio.move_on_after(self._catalog.completeness.lookup_wait_s):
             await self._catalog.completeness.wait_for_returned_peers()
         return await self._read(query)
+
+    def _should_hold(self, answer: Answer) -> bool:
+        """Return whether an error is due to a catalog that is still loading."""
+        return answer.rcode == Rcode.SERVFAIL and self._catalog.completeness.hold_s > 0
 
     def _should_wait(self, query: DnsQuery, answer: Answer) -> bool:
         """Return whether facts that are about to arrive may replace an error. Reverse names have recursors."""

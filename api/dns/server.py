@@ -18,9 +18,10 @@ from typing import Any, Final
 
 import trio
 
+from shoal.api.dns.holding import TCP_HELD_MAX, UDP_HELD_MAX
 from shoal.api.dns.query import QUERY_SIZE_MAX, DnsQuery, parse_query, receive_message
 from shoal.api.dns.recursors import WAITING_MAX
-from shoal.api.dns.responder import Responder
+from shoal.api.dns.responder import Displaced, Responder
 from shoal.node.runtime.endpoint import Endpoint, host_of
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
 from shoal.node.runtime.sockets import bind_both, bind_dual_stack, bind_socket, grow_receive_buffer
@@ -29,12 +30,12 @@ from shoal.protocol.address import Address
 BATCH_S: Final = 0.002
 RECEIVE_BUFFER_SIZE: Final = 1 << 20
 """Holds a burst of about 2,000 queries, if the system allows this size."""
-PENDING_MAX: Final = WAITING_MAX + 256
+PENDING_MAX: Final = WAITING_MAX + UDP_HELD_MAX + TCP_HELD_MAX + 256
 """Queries that wait for a recursor or the catalog. A further cache miss is dropped (UDP) or pauses reading (TCP)."""
 CONNECTIONS_MAX: Final = 128
 """Further connections are closed as soon as they are accepted."""
 IDLE_S: Final = 8.0
-"""The time that a TCP client has after each query to read the response and send another."""
+"""The time that a TCP client has to read a response and send another query. It does not run while one is pending."""
 LAST_QUERY_S: Final = 0.25
 """At shutdown, how long open connections are still read."""
 DRAIN_S: Final = 2.5
@@ -126,6 +127,7 @@ class Server:
                 await (trio.Event() if shutdown is None else shutdown).wait()
                 readers.cancel_scope.cancel()
             self._listening.close()
+            self._responder.stop_holding()
             nursery.cancel_scope.deadline = trio.current_time() + DRAIN_S
             self._read_until = trio.current_time() + LAST_QUERY_S
             for read in self._reads:
@@ -163,7 +165,12 @@ class Server:
         try:
             with self._supervisor.contain(__name__):
                 await yield_if_busy()
-                self._send(udp, await self._responder.respond(query, is_tcp=False, client=client[0]), control, client)
+                try:
+                    response = await self._responder.respond(query, is_tcp=False, client=client[0])
+                except Displaced:
+                    self._stats.dropped += 1
+                else:
+                    self._send(udp, response, control, client)
         finally:
             self._pending -= 1
 
@@ -210,20 +217,29 @@ class Server:
     async def _read_queries(self, stream: trio.SocketStream, client: str) -> None:
         """Send each response when it is ready (RFC 7766), so that a slow lookup does not delay those behind it."""
         sending = trio.Lock()
+        unanswered = 0
+
+        def restart_idle_timer() -> None:
+            nursery.cancel_scope.deadline = inf if unanswered else trio.current_time() + IDLE_S
 
         async def respond(query: DnsQuery) -> None:
+            nonlocal unanswered
+            unanswered += 1
+            restart_idle_timer()
             try:
                 response = await self._responder.respond(query, is_tcp=True, client=client)
             finally:
                 self._pending -= 1
+                unanswered -= 1
+                restart_idle_timer()
             async with sending:
                 await stream.send_all(len(response).to_bytes(2) + response)
 
         async with trio.open_nursery() as nursery:
-            nursery.cancel_scope.deadline = trio.current_time() + IDLE_S
+            restart_idle_timer()
             with suppress(EOFError):
                 while query := parse_query(await self._read_message(stream)):
-                    nursery.cancel_scope.deadline = trio.current_time() + IDLE_S
+                    restart_idle_timer()
                     async with sending:  # stops reading from a client that does not read its responses
                         await yield_now()
                     self._pending += 1

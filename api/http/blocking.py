@@ -33,9 +33,6 @@ at about the same time, and changes made before the client switched nodes would 
 once is no better: a client that watches one result with the index of another would spin.
 """
 
-SYNC_WAIT_S: Final = 3.0
-"""How long a cluster-wide read waits for the node's first sync; shorter than the 5 s timeout of common clients."""
-
 T = TypeVar("T")
 
 
@@ -46,8 +43,8 @@ def require_sync(request: Request, catalog: CatalogView) -> None:
     not an old one.
 
     Raises:
-        MustWait: the node has not synced its catalog, and the request has not waited yet.
-        Problem: it still has not, or is shutting down: 503 on the native routes, 500 in the dialects.
+        MustWait: the node is loading its catalog, or is about to.
+        Problem: it cannot sync, or is shutting down: 503 on the native routes, 500 in the dialects.
     """
     wait_for_sync(request, catalog)
     if reason := catalog.completeness.unreadable_reason:
@@ -55,9 +52,9 @@ def require_sync(request: Request, catalog: CatalogView) -> None:
 
 
 def wait_for_sync(request: Request, catalog: CatalogView) -> None:
-    """Raise `MustWait` as `require_sync` does, but return once the request has waited."""
-    if catalog.completeness.unreadable_reason and request.waited_s < SYNC_WAIT_S:
-        raise MustWait(partial(_wait_until_readable, request, catalog), SYNC_WAIT_S - request.waited_s)
+    """Raise `MustWait` as `require_sync` does, but return in place of an error."""
+    if catalog.completeness.unreadable_reason and catalog.completeness.hold_s and request.waited_s < inf:
+        raise MustWait(partial(_wait_for_load, request, catalog), inf)
 
 
 def require_contact(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
@@ -108,9 +105,9 @@ def _unavailable(request: Request, reason: str) -> Problem:
     return Problem(500, "CATALOG_UNAVAILABLE", f"{NO_LEADER}: {reason}")
 
 
-async def _wait_until_readable(request: Request, catalog: CatalogView) -> None:
-    await catalog.completeness.wait_readable()
-    if catalog.completeness.unreadable_reason:  # the node is shutting down
+async def _wait_for_load(request: Request, catalog: CatalogView) -> None:
+    await catalog.completeness.wait_for_load()
+    if catalog.completeness.unreadable_reason:  # the load has stalled, or the node is shutting down
         request.waited_s = inf
 
 

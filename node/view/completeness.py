@@ -17,10 +17,14 @@ A front end asks one of three questions. Each returns the reason for an error, o
     unlistable_reason   May I list all services?           Not for a while after the node is left alone (`list_guard`).
 
 The last two include the first. `is_readable` and `is_partial` are the first two as booleans.
+
+A restart should fail no lookup, so DNS and HTTP *hold* a read while the catalog is on its way (`hold_s`). A node that
+cannot sync holds nothing, because its clients are better off with an error that sends them to their next server.
 """
 
 import logging
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 import trio
@@ -33,8 +37,11 @@ from shoal.node.view.list_guard import ListGuard
 from shoal.node.view.member_list import MemberList
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex
-from shoal.protocol.swim.peer_table import View
+from shoal.protocol.swim.peer_table import FirstSync, View
 from shoal.protocol.ulid import MemberId, format_ulid
+
+SYNC_WAIT_S: Final = 3.0
+"""How long reads are held for a sync to begin, or to bring more. It is shorter than common clients' timeout of 5 s."""
 
 NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
 STOPPING: Final = "this node is leaving its cluster and shutting down"
@@ -175,6 +182,28 @@ class Completeness:
         """Wait while the node waits for its first sync, which takes `LOAD_WAIT_S_MAX` at most."""
         while self.view is View.WAITING and not self._context.standing.is_exiting:
             await self._changed.wait()
+
+    @property
+    def hold_s(self) -> float:
+        """For how much longer a read is held unless the load makes progress, or 0 if it must be served or fail now."""
+        return max(0.0, self._hold_until - self._driver.now)
+
+    @property
+    def _hold_until(self) -> float:
+        if self.view is not View.WAITING or self._context.standing.is_exiting:
+            return -inf
+        if self._peers.first_sync is FirstSync.DONE:  # it serves reads within `STRAGGLER_WAIT_S`, or after a load
+            return inf
+        return self._peers.progress_at + SYNC_WAIT_S
+
+    async def wait_for_load(self) -> None:
+        """Like `wait_readable`, but also return once the load has stalled, or if none begins."""
+        while hold_s := self.hold_s:
+            until = self._hold_until
+            with trio.move_on_after(hold_s) as timeout:
+                await self._changed.wait()
+            if timeout.cancelled_caught and self._hold_until == until:
+                return
 
     @property
     def lookup_wait_s(self) -> float:

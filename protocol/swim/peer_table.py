@@ -142,6 +142,8 @@ class PeerTable:
         """Whether a sync can change a state. It is kept up to date because every ack reads it."""
         self.is_last_departure_explained = False
         """Whether the peer that was present last is known to have ended, rather than gone silent."""
+        self.progress_at = -inf
+        """When this node started, or a sync last brought it a new member or fact."""
         self.doubt_s = DOUBT_INTERVALS * settings.probe_interval_s
         self._ids: dict[PeerState, set[MemberId]] = {state: set() for state in (*PRESENT, SILENT)}
         self._awaited_at: dict[MemberId, float] = {}
@@ -278,6 +280,7 @@ class PeerTable:
         self._awaited_at.clear()
         self.first_sync = first_sync
         self._started_at = now
+        self.progress_at = now
         self._released_until = -inf
         self._wait_until = now + (SEED_WAIT_S if first_sync is FirstSync.JOINING else GIVE_UP_S)
         self._join_until = inf

@@ -7,7 +7,6 @@ from socket import SOCK_DGRAM, SOCK_STREAM
 import trio
 
 from shoal.agent.activation import NO_SOCKETS, Inherited
-from shoal.api.dns.holding import HoldingResponder
 from shoal.api.dns.responder import Responder
 from shoal.api.dns.server import Server, open_sockets
 from shoal.api.dns.zone import Options
@@ -80,8 +79,7 @@ async def start_dns(
                 opened.callback(endpoint.close)
         opened.pop_all()
     facade.dns = join_addresses(listening.address for _, listening in pairs)
-    is_inherited = any((one, SOCK_DGRAM) in inherited.endpoints for one in each_address(address))
-    responder = (HoldingResponder if is_inherited else Responder)(facade, read_options(config))
+    responder = Responder(facade, read_options(config))
     first, *others = (Server(responder, *pair) for pair in pairs)
     await nursery.start(first.serve_with, others, shutdown)
     return facade.dns

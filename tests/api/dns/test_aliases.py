@@ -10,8 +10,7 @@ import trio
 import trio.testing
 from dns.rcode import Rcode
 
-from shoal.agent.dns import read_options
-from shoal.api.dns.holding import HOLD_S, HoldingResponder
+from shoal.node.view.completeness import SYNC_WAIT_S
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import texts
 from tests.api.dns.upstream import Upstream, forwarding_client
@@ -124,14 +123,13 @@ async def test_partial_view_rules_no_target_out(client, monkeypatch):
         assert await client.lookup("db.corp.test") == "SERVFAIL"
         client.add("a", "10.0.0.1")
         assert await client.lookup("db.corp.test") == ["10.0.0.1", WEB]
+    monkeypatch.setattr("shoal.node.view.completeness.SYNC_WAIT_S", 0)
     client.node.node.peer_feed.start(FirstSync.JOINING)
     assert await client.lookup("db.corp.test") == "SERVFAIL"
 
 
-async def test_target_waits_for_the_catalog_after_a_restart(nursery, client, upstream, mock_clock):
+async def test_target_waits_for_the_catalog_after_a_restart(client, upstream, mock_clock):
     client.node.node.peer_feed.start(FirstSync.JOINING)
-    client.responder = HoldingResponder(client.node, read_options(client.node.config))
-    await nursery.start(client.responder.run)
     results = []
 
     async def look_up():
@@ -141,7 +139,7 @@ async def test_target_waits_for_the_catalog_after_a_restart(nursery, client, ups
         lookups.start_soon(look_up)
         await trio.testing.wait_all_tasks_blocked(0.05)
         assert not results
-        mock_clock.jump(HOLD_S)
+        mock_clock.jump(SYNC_WAIT_S)
     assert results == ["SERVFAIL"]
 
 

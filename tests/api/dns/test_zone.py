@@ -99,7 +99,8 @@ async def test_cached_answers_follow_the_catalog():
     assert client.responder.stats.cache_misses == misses
 
 
-async def test_servfail_until_the_catalog_has_synced():
+async def test_servfail_until_the_catalog_has_synced(monkeypatch):
+    monkeypatch.setattr("shoal.node.view.completeness.SYNC_WAIT_S", 0)
     client = Client()
     assert await client.lookup("n1.node.consul") == ["127.0.0.1"]
     client.node.node.peer_feed.start(FirstSync.JOINING)

@@ -11,6 +11,7 @@ from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade
 from shoal.api.http import blocking
 from shoal.embedding.instance import list_instances
+from shoal.node.view import completeness
 from shoal.node.view.completeness import NOT_SYNCED
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.swim import peer_table
@@ -67,7 +68,7 @@ def start(tmp_path):
 
 @pytest.fixture
 def short_wait(monkeypatch):
-    monkeypatch.setattr(blocking, "SYNC_WAIT_S", 0.01)
+    monkeypatch.setattr(completeness, "SYNC_WAIT_S", 0.01)
 
 
 @pytest.mark.slow

@@ -118,7 +118,7 @@ async def rig(tmp_path, mock_clock, monkeypatch) -> AsyncIterator[Rig]:
     monkeypatch.setattr("shoal.node.transport.driver.Driver._send", lambda *_: None)
     for handler in ("_dial", "_on_verdict", "_on_send", "_on_close"):
         monkeypatch.setattr(f"shoal.node.transport.tcp.StreamServer.{handler}", lambda *_: None)
-    monkeypatch.setattr("shoal.api.http.blocking.SYNC_WAIT_S", 0.0)  # the clock stands still during a request
+    monkeypatch.setattr("shoal.node.view.completeness.Completeness.hold_s", 0.0)  # the clock stands still
     monkeypatch.setattr("shoal.protocol.swim.peer_table.RETURN_WAIT_S", 0.0)
     monkeypatch.setattr("shoal.node.node.Node.unix_time", lambda _, at: 1_700_000_000 + at)
     config = Config.lan(name="me", bind="127.0.0.1:0", data_dir=tmp_path, reap_after=REAP_AFTER_S)
