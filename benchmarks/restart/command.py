@@ -42,7 +42,7 @@ def command(
 ) -> int:
     """Restart each agent in turn with its sockets held, and count the lookups that fail on its host.
 
-    The lookups are `getent hosts` and reads of Consul's HTTP API. This needs root, and takes about a minute.
+    The lookups are `getent hosts` and reads of Consul's HTTP API. This needs root, and takes about two minutes.
     """
     if reason := why_not_measurable(release, has_slow_host=slow_millicores is not None):
         raise click.ClickException(f"cannot measure restarts: {reason}")

@@ -116,6 +116,7 @@ def restart_each(directory: Path, tree: Path, plan: Plan, progress: Progress) ->
         if plan.loss_percent:
             network.namespaces.lose(plan.loss_percent)
 
+        progress.report("all agents serve the catalog; restarting each")
         for process, lookups in zip(cluster.agents, hosts, strict=True):
             own_limit = limit if process is cluster.agents[-1] else None
             restart = _restart(cluster, process, lookups, plan, own_limit)
