@@ -19,8 +19,12 @@ from shoal.client.http import Client
 
 KEY_SIZE = 32
 LISTEN_MAX_S = 180.0
-"""The startup timeout for a whole cluster. Beside 100 joining agents, ten more can take over a minute on two cores."""
+"""How long nodes may take to listen, and then to become ready. Beside 100 joining agents, ten more can take over a
+minute on two cores."""
 LISTEN_POLL_S = 0.003
+READY_POLL_S = 0.25
+READY_REQUEST_S = 2.0
+"""Nodes are polled in turn, so one that does not respond must not delay the others for long."""
 
 
 class ProductCluster:
@@ -107,15 +111,39 @@ class ProductCluster:
                 self.events.mark_up(spec.name)
         return all(name in self.listening_at for name in names)
 
-    def wait_for_http(self, name: str) -> str:
-        """Wait until a node serves requests, and return its URL. Raises ClusterBroke if it never does."""
-        url = "http://{}:{}".format(*self.api_address(name))
+    def http_url(self, name: str) -> str:
+        """Return the URL of a node's HTTP listener, inside the cluster's network."""
+        return "http://{}:{}".format(*self.api_address(name))
+
+    def wait_until_ready(self, names: Iterable[str]) -> str:
+        """Wait for those of these nodes that serve HTTP. Raises ClusterBroke if one never becomes ready.
+
+        Returns:
+            A line that names the node with the longest time from listening to ready, or "" if none serves HTTP.
+        """
+        waiting = list(filter(self.has_http, names))
+        deadline = time.monotonic() + LISTEN_MAX_S
+        waited_s: dict[str, float] = {}
+        while waiting:
+            for name in filter(self._is_ready, waiting):
+                waited_s[name] = time.monotonic() - self.listening_at[name]
+            waiting = [name for name in waiting if name not in waited_s]
+            if waiting and time.monotonic() > deadline:
+                raise ClusterBroke(f"{', '.join(waiting)} did not become ready within {LISTEN_MAX_S:g} s")
+            self.log_reader.read_for(READY_POLL_S if waiting else 0)
+        if not waited_s:
+            return ""
+        slowest = max(waited_s, key=waited_s.__getitem__)
+        return f"the slowest agent, {slowest}, was seen ready {waited_s[slowest]:.1f} s after it began listening"
+
+    def _is_ready(self, name: str) -> bool:
+        client = Client(self.http_url(name), timeout=READY_REQUEST_S)
         try:
             with self.network.inside(self._specs[name].number):
-                Client(url).wait()
-        except ClientError as error:
-            raise ClusterBroke(f"{name} did not become ready: {error}") from None
-        return url
+                client.call("GET", "/readyz")
+        except ClientError:
+            return False
+        return True
 
     def _any_pid(self) -> int:
         """Return a process in the cluster's network."""

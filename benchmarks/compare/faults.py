@@ -204,8 +204,8 @@ class FaultRounds:
     def _boot(self, names: Sequence[str]) -> None:
         for index in range(0, len(names), BATCH):
             self._cluster.start_nodes(names[index : index + BATCH], BOOT_POLL_S)
-        for name in filter(self._cluster.has_http, names):
-            self._cluster.wait_for_http(name)
+        if slowest := self._cluster.wait_until_ready(names):
+            self._report(slowest)
 
     def _disconnect(self, names: Collection[str], duration_s: float | None = None) -> float:
         """Separate nodes from the rest, and return the time just before."""

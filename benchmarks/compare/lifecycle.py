@@ -155,8 +155,10 @@ class Lifecycle:
     def use_http(self) -> None:
         """Send ordinary requests to the nodes that serve HTTP, so that they load the code that these need."""
         cluster = self._cluster
+        if slowest := cluster.wait_until_ready(cluster.up):
+            self._report(slowest)
         for name in filter(cluster.has_http, cluster.up):
-            url = cluster.wait_for_http(name)
+            url = cluster.http_url(name)
             try:
                 with cluster.network.inside():
                     client = Client(url, find_token(url, None, cluster.data_dir(name))[0])
