@@ -1,33 +1,37 @@
-"""`python -m benchmarks startup [--tiny] [--json]`: what an agent costs to start and to serve HTTP.
+"""`python -m benchmarks startup`: what an agent costs to start and to serve HTTP, compared with the previous release.
 
-This tree and a released commit take turns under the same interpreter and libraries, so that only Shoal's own code
-differs. The first round is discarded because it compiles the bytecode.
+Both trees run under the same interpreter and libraries, so that only Shoal's own code differs. They take turns within
+each round, and a ratio is the median of the rounds' ratios, which cancels slow changes in the machine's speed.
 """
 
 import json
+import os
 import subprocess
+import sys
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, closing
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from http.client import HTTPConnection
 from itertools import pairwise
 from pathlib import Path
+from statistics import mean
 from tempfile import TemporaryDirectory
 
 import click
 
 from shoal.api.http.server.connection import CACHED_HEAD_SIZE_MAX
 from shoal.api.http.server.connection_limit import allowed_connections
-from shoal.api.native.answers import IdentityAnswer
 from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.compare.products.node_process import NodeProcess
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.http_load import best_client
 from shoal.benchmarks.micro.material import make_author
 from shoal.benchmarks.micro.peer import PlayedMember, bound_socket
-from shoal.benchmarks.process_cost import read_memory_mib, read_used
-from shoal.benchmarks.release import SHOAL, trees_with_release
+from shoal.benchmarks.process_cost import read_bound_ports, read_cpu_s, read_memory_mib
+from shoal.benchmarks.release import SHOAL, list_versions, trees_with_release
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.node.storage.key_file import read_key_file, write_key_file
@@ -38,53 +42,235 @@ from shoal.simulations.processes.agent_process import ExpectationFailed, wait_un
 from shoal.simulations.processes.child import child_environ, signals_interrupt
 from shoal.simulations.processes.port_block import free_port
 
-RELEASE = "0.1.0-build3"
 ROWS = (
+    ("agent", "CPU time until an agent has served its first reads", "s"),
+    ("gossip", "CPU time until a restarted agent's first ack", "s"),
     ("restart", "Restart, from exec to the first ack", "s"),
     ("ack", "Longest gap between acks in the next second", "ms"),
-    ("agent", "CPU time of `shoal agent` until its first HTTP response", "s"),
     ("members", "`shoal members`, from exec to exit", "s"),
     ("memory", "Memory (RSS) after serving the dashboard, `/metrics` and Consul's API", "MiB"),
-    ("idle", "Idle CPU in a cluster of two", "ms/s"),
+    ("ready", "Six agents restart on one core: from listening to ready", "s"),
+    ("return", "Six agents restart on one core: from exec to ready", "s"),
     ("rate", "Repeated reads", "/s"),
     ("repeated", "CPU per repeated read", "µs"),
     ("uncached", "CPU per uncached read", "µs"),
+    ("idle", "Idle CPU in a cluster of two", "ms/s"),
     ("wake", "Waking 1,000 blocking queries, until the last response", "s"),
     ("failed", "Failed probes in all rounds", ""),
 )
-TARGETS = {
-    "restart": (1, 0),
-    "memory": (1, 0),
-    "idle": (1.1, 0),
-    "repeated": (1.1, 0),
-    "uncached": (1, 600),
-    "failed": (0, 0),
-}
-"""The upper bounds: a multiple of the release's figure, plus a constant."""
-ROUNDS = 5
-IDLE_S = 10.0
-TINY_IDLE_S = 3.0
+TARGETS = {"agent": 0.87, "gossip": 1.25, "memory": 0.98, "ready": 0.5, "repeated": 1.05, "uncached": 1.05, "idle": 1.1}
+"""The upper bounds, as ratios to the release."""
+PACKAGES = ("shoal", "api", "node", "protocol")
+"""The directories of a tree that an agent imports."""
+OTHER_READS = ("/ui/", "/metrics", "/v1/health/service/web")
+RESTARTING_COUNT = 6
+IDLE_S = 4.0
 """Several probe intervals, because an idle agent can sleep through a whole one."""
+LOAD_S = 1.0
+"""Many short turns give a steadier ratio than a few long ones."""
 QUERY_COUNT = 1_000
 TIMEOUT_S = 60.0
 POLL_S = 0.005
+READY_POLL_S = 0.02
+"""Each poll costs the agents some of the one core that they share."""
+
+Readings = dict[str, float]
+
+
+class _Agent:
+    """An agent of one source tree, which keeps its ports and its data directory across restarts."""
+
+    process: NodeProcess
+
+    def __init__(self, tree: Path, key_file: Path, name: str, seed: Address | None) -> None:
+        self.key_file = key_file
+        self.data_dir = key_file.parent / name
+        self.environ = {"PYTHONPATH": str(tree)}
+        self.gossip, self.http, self.consul = (Address("127.0.0.1", free_port()) for _ in range(3))
+        self.client = Client(f"http://{self.http}", timeout=TIMEOUT_S)
+        self.consul_client = Client(f"http://{self.consul}", timeout=TIMEOUT_S)
+        self._name = name
+        self._seed = seed
+
+    def start(self) -> None:
+        flags = {
+            "name": self._name,
+            "data-dir": self.data_dir,
+            "key-file": self.key_file,
+            "bind": self.gossip,
+            "http": self.http,
+            "consul-http": self.consul,
+            "join": self._seed,
+        }
+        arguments = [f"--{flag}={value}" for flag, value in flags.items() if value is not None]
+        self.process = NodeProcess(self._name, [*SHOAL, "agent", *arguments], self.environ)
+
+    def close(self) -> None:
+        self.process.close()
+
+    def wait_for(self, condition: Callable[[], object], poll_s: float = POLL_S) -> float:
+        """Poll until `condition` is true and raises no `ClientError`. Return the seconds since the agent's exec."""
+        while True:
+            try:
+                if condition():
+                    return time.monotonic() - self.process.started_at
+            except ClientError:
+                pass
+            if self.process.has_ended() or time.monotonic() > self.process.started_at + TIMEOUT_S:
+                self.process.read_lines()
+                raise click.ClickException(f"{self._name} did not start: {' '.join(self.process.last_lines)}")
+            time.sleep(poll_s)
+
+    def wait_until_ready(self) -> float:
+        return self.wait_for(lambda: self.client.call("GET", "/readyz"), READY_POLL_S)
+
+
+@contextmanager
+def _running_cluster(tree: Path, size: int) -> Iterator[list[_Agent]]:
+    """Start agents that join through the first, and wait until all are ready."""
+    with TemporaryDirectory(prefix="shoal-") as directory, ExitStack() as stack:
+        write_key_file(key_file := Path(directory, "cluster.key"))
+        agents: list[_Agent] = []
+        for number in range(1, size + 1):
+            agent = _Agent(tree, key_file, f"n{number}", agents[0].gossip if agents else None)
+            agent.start()
+            agents.append(stack.enter_context(closing(agent)))
+            if number == 1:
+                agent.wait_until_ready()
+        for agent in agents[1:]:
+            agent.wait_until_ready()
+        yield agents
+
+
+def _measure_launch(agents: list[_Agent]) -> Readings:
+    """Restart a lone agent twice: once to read from it, and once to ping it."""
+    [agent] = agents
+    agent.close()
+    agent.start()
+    agent.wait_for(agent.client.members)
+    agent.wait_for(lambda: agent.consul_client.call("GET", "/v1/catalog/services"))
+    readings = {"agent": read_cpu_s(agent.process.pid)}
+    for path in OTHER_READS:
+        agent.consul_client.call("GET", path)
+    readings["memory"] = read_memory_mib(agent.process.pid)[0]
+
+    members = [*SHOAL, "members", "--http", str(agent.http), "--data-dir", str(agent.data_dir)]
+    began = time.monotonic()
+    subprocess.run(members, env=child_environ() | agent.environ, stdout=subprocess.PIPE, check=True, timeout=TIMEOUT_S)
+    readings["members"] = time.monotonic() - began
+    return readings | _measure_acks(agent)
+
+
+def _measure_acks(agent: _Agent) -> Readings:
+    """Restart an agent, and ping it until it acks and for one more second, during which it starts its listeners."""
+    identity, keyring = agent.client.identity(), read_key_file(agent.key_file)
+    connection, address = bound_socket()
+    author, member_id = replace(make_author(keyring, 0), address=address), MemberId(parse_ulid(identity["peer_id"]))
+    target = replace(author.record(), id=member_id, public_key=identity["public_key"], address=agent.gossip)
+    peer = PlayedMember(author, keyring, connection, target)
+
+    def is_acked() -> bool:
+        peer.ping()
+        time.sleep(POLL_S)
+        return bool(peer.answer_waiting())
+
+    with connection:
+        agent.close()
+        agent.start()
+        readings = {"restart": agent.wait_for(is_acked, poll_s=0), "gossip": read_cpu_s(agent.process.pid)}
+        acked_at = [time.monotonic()]
+        while acked_at[-1] < acked_at[0] + 1:
+            agent.wait_for(is_acked, poll_s=0)
+            acked_at.append(time.monotonic())
+    return readings | {"ack": 1e3 * max(later - earlier for earlier, later in pairwise(acked_at))}
+
+
+def _measure_readiness(agents: list[_Agent]) -> Readings:
+    """Restart all agents but the seed at once, on one core. The times are means over those agents."""
+    restarting = agents[1:]
+    for agent in restarting:
+        agent.process.terminate()
+    for agent in restarting:
+        agent.process.wait(TIMEOUT_S)
+        agent.close()
+    cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {max(cores)})  # children inherit it
+    try:
+        for agent in restarting:
+            agent.start()
+    finally:
+        os.sched_setaffinity(0, cores)
+    with ThreadPoolExecutor(len(restarting)) as pool:
+        times = list(pool.map(_time_listening_and_ready, restarting))
+    return {
+        "ready": mean(ready_s - listening_s for listening_s, ready_s in times),
+        "return": mean(ready_s for _, ready_s in times),
+    }
+
+
+def _time_listening_and_ready(agent: _Agent) -> tuple[float, float]:
+    """Return the seconds from exec until the gossip port is bound, and until `/readyz` succeeds."""
+    listening_s = agent.wait_for(lambda: agent.gossip.port in read_bound_ports(os.getpid()), READY_POLL_S)
+    return listening_s, agent.wait_until_ready()
+
+
+def _measure_reads(agents: list[_Agent]) -> Readings:
+    agent = agents[-1]
+    readings = {}
+    for key, query in (("uncached", f"?pad={'x' * CACHED_HEAD_SIZE_MAX}"), ("repeated", "")):
+        before_s = read_cpu_s(agent.process.pid)
+        load = best_client()[1](agent.consul.port, f"/v1/agent/members{query}", 16, LOAD_S)
+        readings[key] = 1e6 * (read_cpu_s(agent.process.pid) - before_s) / load.answers
+    return readings | {"rate": load.rate}
+
+
+def _measure_waiting(agents: list[_Agent]) -> Readings:
+    def count_failed_probes() -> float:
+        return sum(_metric(one.client, "shoal_probe_failures_total") for one in agents)
+
+    agent = agents[-1]
+    failed_before = count_failed_probes()
+    time.sleep(1)  # gossip about the join dies down
+    before_s = read_cpu_s(agent.process.pid)
+    time.sleep(IDLE_S)
+    idle = 1e3 * (read_cpu_s(agent.process.pid) - before_s) / IDLE_S
+    wake_s = _wake_queries(agent.consul_client, agent.consul)
+    return {"idle": idle, "wake": wake_s, "failed": count_failed_probes() - failed_before}
+
+
+PARTS: dict[str, tuple[Callable[[list[_Agent]], Readings], int, int]] = {
+    "launch": (_measure_launch, 1, 5),
+    "ready": (_measure_readiness, 1 + RESTARTING_COUNT, 3),
+    "reads": (_measure_reads, 2, 7),
+    "waiting": (_measure_waiting, 2, 2),
+}
+"""The function that runs one round, the size of its cluster, and the default number of rounds."""
 
 
 @click.command("startup")
+@click.option("--only", type=click.Choice(list(PARTS)), multiple=True, help="Run only this part. Repeatable.")
+@click.option("--rounds", type=click.IntRange(1), metavar="N", help="Rounds of each part (default: 2 to 7).")
 @tiny_option
 @json_option
-def command(is_tiny: bool, as_json: bool) -> int:
+def command(only: tuple[str, ...], rounds: int | None, is_tiny: bool, as_json: bool) -> int:
     """Measure startup times, and an agent's CPU and memory use while it serves HTTP.
 
-    All are compared with release 0.1.0-build3 if it is in the git history.
+    All are compared with the previous release if it is in the git history.
     """
     machine = this_machine()
+    samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     try:
-        with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as name:
-            trees = trees_with_release(RELEASE, Path(name))
-            figures = list(_compare(trees, 1 if is_tiny else ROUNDS, TINY_IDLE_S if is_tiny else IDLE_S))
+        with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as directory:
+            trees = trees_with_release(list_versions()[0], Path(directory))
+            for tree in trees.values():
+                _compile(tree)
+            for part in dict.fromkeys(only or PARTS):
+                for name, readings in _run_part(part, trees, 1 if is_tiny else rounds):
+                    for key, value in readings.items():
+                        samples[key][name].append(value)
     except (OSError, ClientError, ExpectationFailed, subprocess.SubprocessError) as error:
         raise click.ClickException(str(error)) from None
+    figures = [one for key, _, unit in ROWS if key in samples for one in summarize(key, unit, samples[key])]
     if as_json:
         print(json.dumps({"machine": machine.as_json(), "figures": [one.as_json() for one in figures]}, indent=2))
     else:
@@ -92,62 +278,34 @@ def command(is_tiny: bool, as_json: bool) -> int:
     return 0
 
 
-def _compare(trees: Mapping[str, Path], rounds: int, idle_s: float) -> Iterator[Figure]:
-    for tree in trees.values():
-        _measure(tree, 0.1)
-    samples = [{name: _measure(tree, idle_s) for name, tree in trees.items()} for _ in range(rounds)]
-    for key, _, unit in ROWS:
-        at_most = None
-        for name in reversed(list(trees)):  # the release comes first, because it sets the target
-            values = [sample[name][key] for sample in samples]
-            yield (
-                found := figure(f"{name}: {key}", unit, [sum(values)] if key == "failed" else values, at_most=at_most)
-            )
-            if key in TARGETS:
-                at_most = TARGETS[key][0] * found.median + TARGETS[key][1]
+def _compile(tree: Path) -> None:
+    """Write the bytecode, which an import does not do under PYTHONDONTWRITEBYTECODE."""
+    compileall = [sys.executable, "-m", "compileall", "-q", *PACKAGES]
+    subprocess.run(compileall, cwd=tree, stdout=subprocess.PIPE, check=True, timeout=TIMEOUT_S)
 
 
-def _measure(tree: Path, idle_s: float) -> dict[str, float]:
-    """Run one round with the agents and the `shoal members` of a source tree."""
-    environ = {"PYTHONPATH": str(tree)}
-    gossip, http, other_http, consul = (Address("127.0.0.1", free_port()) for _ in range(4))
-    client = Client(f"http://{http}")
-    with TemporaryDirectory(prefix="shoal-") as directory:
-        write_key_file(key_file := Path(directory, "cluster.key"))
-
-        def start(name: str, flags: str) -> closing[NodeProcess]:
-            common = ("--name", name, "--data-dir", f"{directory}/{name}", "--key-file", str(key_file))
-            return closing(NodeProcess(name, [*SHOAL, "agent", *common, *flags.split()], environ))
-
-        with start("n1", f"--bind {gossip} --http {http}") as agent:
-            _wait_for_response(agent, client)
-            cpu_s, began = read_used(agent.pid).cpu_s, time.monotonic()
-            members = [*SHOAL, "members", "--http", str(http), "--data-dir", f"{directory}/n1"]
-            subprocess.run(
-                members, env=child_environ() | environ, stdout=subprocess.PIPE, check=True, timeout=TIMEOUT_S
-            )
-            readings, identity = {"agent": cpu_s, "members": time.monotonic() - began}, client.identity()
-            with start("n2", f"--bind 127.0.0.1:0 --join {gossip} --http {other_http} --consul-http {consul}") as other:
-                _wait_for_response(other, other_client := Client(f"http://{other_http}"))
-                readings |= _measure_serving(other.pid, consul, idle_s)
-                readings["failed"] = sum(_metric(one, "shoal_probe_failures_total") for one in (client, other_client))
-        with start("n1", f"--bind {gossip} --http {http}") as agent:
-            return readings | _measure_acks(agent, key_file, identity, gossip)
+def _run_part(part: str, trees: Mapping[str, Path], rounds: int | None) -> Iterator[tuple[str, Readings]]:
+    """Yield a tree's name and its readings for each turn."""
+    measure, size, default_rounds = PARTS[part]
+    with ExitStack() as stack:
+        turns = [(name, stack.enter_context(_running_cluster(tree, size))) for name, tree in trees.items()]
+        for _ in range(rounds or default_rounds):
+            for name, agents in turns:
+                yield name, measure(agents)
+            turns.reverse()  # so that neither tree always goes first
 
 
-def _measure_serving(pid: int, address: Address, idle_s: float) -> dict[str, float]:
-    client = Client(f"http://{address}")
-    for path in ("/ui/", "/v1/cluster/members", "/metrics", "/v1/catalog/services", "/v1/health/service/web"):
-        client.call("GET", path)
-    time.sleep(idle_s / 3)  # gossip about the join dies down
-    before = read_used(pid)
-    time.sleep(idle_s)
-    readings = {"idle": 1e3 * read_used(pid).cpu_s_since(before) / idle_s, "memory": read_memory_mib(pid)[0]}
-    for key, query in (("uncached", f"?pad={'x' * CACHED_HEAD_SIZE_MAX}"), ("repeated", "")):
-        before = read_used(pid)
-        load = best_client()[1](address.port, f"/v1/agent/members{query}", 16, 2.0)
-        readings[key] = 1e6 * read_used(pid).cpu_s_since(before) / load.answers
-    return readings | {"rate": load.rate, "wake": _wake_queries(client, address)}
+def summarize(key: str, unit: str, samples: Mapping[str, list[float]]) -> Iterator[Figure]:
+    """Yield one row's figure for each tree, and then their ratio if the release was measured."""
+    if key == "failed":
+        for name, counts in samples.items():
+            yield figure(f"{name}: {key}", unit, [sum(counts)], at_most=0 if name == "shoal" else None)
+        return
+    for name, values in samples.items():
+        yield figure(f"{name}: {key}", unit, values)
+    for release in samples.keys() - {"shoal"}:
+        ratios = [ours / theirs for ours, theirs in zip(samples["shoal"], samples[release], strict=True)]
+        yield figure(f"ratio: {key}", "", ratios, at_most=TARGETS.get(key))
 
 
 def _wake_queries(client: Client, address: Address) -> float:
@@ -164,39 +322,10 @@ def _wake_queries(client: Client, address: Address) -> float:
         if not all(b'"web"' in connection.getresponse().read() for connection in connections):
             raise click.ClickException("a blocking query missed the change")
         duration_s = time.monotonic() - began
+    client.deregister("web")
     time.sleep(2)  # a probe that was delayed has time to fail
     return duration_s
 
 
 def _metric(client: Client, name: str) -> float:
     return float(client.metrics().partition(f"\n{name} ")[2].split()[0])
-
-
-def _measure_acks(agent: NodeProcess, key_file: Path, identity: IdentityAnswer, gossip: Address) -> dict[str, float]:
-    """Ping a starting agent until it acks, and for one more second, during which it imports Quart."""
-    keyring, (connection, address) = read_key_file(key_file), bound_socket()
-    author, member_id = replace(make_author(keyring, 0), address=address), MemberId(parse_ulid(identity["peer_id"]))
-    target = replace(author.record(), id=member_id, public_key=identity["public_key"], address=gossip)
-    peer, acked_at = PlayedMember(author, keyring, connection, target), list[float]()
-    with connection:
-        while not acked_at or acked_at[-1] < acked_at[0] + 1:
-            if time.monotonic() > agent.started_at + TIMEOUT_S:
-                raise click.ClickException("the restarted agent does not ack")
-            peer.ping()
-            time.sleep(POLL_S)
-            if peer.answer_waiting():
-                acked_at.append(time.monotonic())
-    return {"restart": acked_at[0] - agent.started_at, "ack": 1e3 * max(b - a for a, b in pairwise(acked_at))}
-
-
-def _wait_for_response(agent: NodeProcess, client: Client) -> None:
-    while True:
-        try:
-            client.members()
-        except ClientError as error:
-            if agent.has_ended() or time.monotonic() > agent.started_at + TIMEOUT_S:
-                agent.read_lines()
-                raise click.ClickException(f"the agent did not start: {' '.join(agent.last_lines) or error}") from None
-            time.sleep(POLL_S)
-        else:
-            return

@@ -206,10 +206,11 @@ def _watch(part: PartResult) -> Table:
 
 
 def _startup(part: PartResult) -> Table:
-    """List this tree's figures. Those of the older release only set the targets."""
-    table = Table(part, ["", "Shoal"])
+    """List this tree's figures, and their ratios to those of the previous release."""
+    table = Table(part, ["", "Shoal", "Ratio to the previous release"])
     for key, label, unit in startup.ROWS:
-        table.rows.append([label, table.cell(f"shoal: {key}", label, unit, with_range=True)])
+        ours = table.cell(f"shoal: {key}", label, unit, with_range=True)
+        table.rows.append([label, ours, table.cell(f"ratio: {key}", label, "times", with_range=True)])
     return table
 
 

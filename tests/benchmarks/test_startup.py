@@ -17,4 +17,10 @@ def test_release_that_git_does_not_have_is_left_out(capsys, monkeypatch):
     assert main(["startup", "--tiny", "--json"]) == 0
     figures = json.loads(capsys.readouterr().out)["figures"]
     assert [one["name"] for one in figures] == [f"shoal: {key}" for key, _, _ in startup.ROWS]
-    assert all((one["median"] > 0) != (one["name"] == "shoal: failed") and one["at_most"] is None for one in figures)
+    assert all((one["median"] > 0) != (one["name"] == "shoal: failed") for one in figures)
+
+
+def test_target_applies_to_the_ratios_of_paired_rounds():
+    ours, theirs, ratio = startup.summarize("ready", "s", {"shoal": [1, 2, 9], "0.8.0": [4, 3, 20]})
+    assert (ours.median, ours.is_met, theirs.median, theirs.is_met) == (2, None, 4, None)
+    assert (ratio.name, ratio.median, ratio.is_met) == ("ratio: ready", 0.45, True)
