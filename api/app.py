@@ -1,7 +1,8 @@
 """Builds the Quart-Trio app of each listener from the blueprints that it serves. Any ASGI server can run them."""
 
-from dataclasses import dataclass
 from functools import partial
+
+import msgspec
 
 from shoal.api.facade import Facade
 from shoal.api.http.auth import (
@@ -28,8 +29,7 @@ from shoal.api.peers.peer import peers_blueprint
 from shoal.api.ui.routes import root_blueprint, ui_blueprint
 
 
-@dataclass(frozen=True, slots=True)
-class HttpSettings:
+class HttpSettings(msgspec.Struct, frozen=True):
     """Settings that both listeners share."""
 
     allowed_hosts: frozenset[str] = frozenset()

@@ -2,9 +2,9 @@
 
 from collections import OrderedDict
 from collections.abc import Hashable
-from dataclasses import dataclass
 from typing import Final
 
+import msgspec
 import trio
 
 from shoal.protocol.bounded import put_bounded
@@ -17,8 +17,7 @@ FAILURES_MAX: Final = 4_096
 """Questions per recursor. The one that failed longest ago is forgotten first."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Streak:
+class _Streak(msgspec.Struct, frozen=True):
     """Consecutive failed lookups of one question, each started within `FAILURE_TTL_S` of the previous failure."""
 
     began_at: float

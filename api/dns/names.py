@@ -12,6 +12,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+import msgspec
+
 from shoal.api.dns.records import Labels
 from shoal.protocol.catalog.dns import AGENT_SERVICE
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -40,15 +42,13 @@ class NodeName:
     datacenter: str
 
 
-@dataclass(frozen=True, slots=True)
-class AddressName:
+class AddressName(msgspec.Struct, frozen=True):
     """An IP address, spelled in hexadecimal."""
 
     address: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Branch:
+class Branch(msgspec.Struct, frozen=True):
     """An empty non-terminal: a name without records that has names below it.
 
     It must not get NXDOMAIN, from which resolvers conclude that nothing below it exists (RFC 8020).

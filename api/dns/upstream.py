@@ -3,11 +3,11 @@
 import socket
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from math import inf
 from secrets import token_bytes
 from typing import Final
 
+import msgspec
 import trio
 
 from shoal.api.dns.failures import FAILING_MAX_S, FailureCache
@@ -31,8 +31,7 @@ NETWORK_ERRORS: Final = (OSError, EOFError, trio.BrokenResourceError)
 """A recursor is unreachable, or has broken off an exchange."""
 
 
-@dataclass(eq=False, slots=True)
-class Attempt:
+class Attempt(msgspec.Struct, eq=False):
     """The part of a lookup that concerns one recursor."""
 
     query: DnsQuery
@@ -168,12 +167,11 @@ def create_recursors(addresses: Sequence[Address]) -> list[Recursor]:
     return [Recursor(address, ports, STREAMS_MAX // len(addresses)) for address in addresses]
 
 
-@dataclass(slots=True)
-class _Request:
+class _Request(msgspec.Struct):
     """A query in flight over UDP."""
 
     attempt: Attempt
-    wait: trio.CancelScope = field(default_factory=trio.CancelScope)
+    wait: trio.CancelScope = msgspec.field(default_factory=trio.CancelScope)
     """Canceled when another task has read the reply or the error."""
     reply: bytes = b""
     error: OSError | None = None

@@ -5,10 +5,11 @@ name: one that exists gets NOERROR for every type, with the SOA record if it has
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from random import choice
 from typing import Final
 
+import msgspec
 from dns.rcode import Rcode
 from dns.rdatatype import ANY, CNAME, NS, PTR, SOA, SRV, TXT
 
@@ -58,11 +59,10 @@ class Options:
         return next((self.service_ttls[key] for key in keys if key in self.service_ttls), 0)
 
 
-@dataclass(slots=True)
-class Sources:
+class Sources(msgspec.Struct):
     """The parts of the catalog that an answer was built from."""
 
-    indexes: dict[TopicWatch, int] = field(default_factory=dict)
+    indexes: dict[TopicWatch, int] = msgspec.field(default_factory=dict)
     """The index of each topic before it was read."""
     is_cacheable: bool = True
 
@@ -78,8 +78,7 @@ class _Lookup:
     sources: Sources
 
 
-@dataclass(frozen=True, slots=True)
-class _Found:
+class _Found(msgspec.Struct, frozen=True):
     """What a name that exists has for one type: records, an alias or nothing."""
 
     records: tuple[Record, ...] = ()

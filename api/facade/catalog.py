@@ -8,13 +8,13 @@ Iterators are lazy and survive concurrent changes: they skip nodes that were rem
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import lru_cache
 from heapq import nsmallest
 from math import inf
 from typing import Literal
 from uuid import UUID
 
+import msgspec
 import trio
 
 from shoal.node.cluster.tags import RESERVED_TAGS
@@ -42,8 +42,7 @@ _format_id = lru_cache(CONVERTED_IDS_MAX)(format_ulid)
 _parse_id = lru_cache(CONVERTED_IDS_MAX)(parse_ulid)
 
 
-@dataclass(frozen=True, slots=True)
-class CatalogNode:
+class CatalogNode(msgspec.Struct, frozen=True):
     """A node in the catalog: a member that has not left, or an external node."""
 
     id: str
@@ -61,7 +60,7 @@ class CatalogNode:
     create_index: int
     modify_index: int
     is_external: bool = False
-    tagged_addresses: Mapping[str, str] = field(default_factory=dict)
+    tagged_addresses: Mapping[str, str] = msgspec.field(default_factory=dict)
     """Only external nodes have these."""
     shares_name: bool = False
     """Whether it is external, and a node of another datacenter has the same name."""
@@ -76,8 +75,7 @@ Offer = tuple[CatalogNode, Sequence[Indexed[Service]]]
 """A node with some of its services, in ID order."""
 
 
-@dataclass(frozen=True, slots=True)
-class TopicWatch:
+class TopicWatch(msgspec.Struct, frozen=True):
     """A topic: the part of the catalog that a response depends on."""
 
     kind: Literal["nodes", "services", "service", "node", "checks", "coordinates", "availability", "links"]

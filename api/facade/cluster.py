@@ -1,8 +1,8 @@
 """Operations on the cluster: joining, leaving, evicting, and this node's seeds and tags."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
+import msgspec
 import trio
 
 from shoal.node.cluster.attempt import Attempt
@@ -13,8 +13,7 @@ from shoal.protocol.address import format_host_port, split_host_port
 from shoal.protocol.error import InvalidRequest
 
 
-@dataclass(frozen=True, slots=True)
-class JoinReport:
+class JoinReport(msgspec.Struct, frozen=True):
     """The result of a join."""
 
     joined: int

@@ -5,6 +5,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from shoal.api.facade.agent_service import AgentService
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.catalog_metrics import CatalogMetrics
@@ -35,8 +37,7 @@ OWN_VERSION_KEY: Final = "shoal-version"
 """The key under which a dialect reports Shoal's version in free-form metadata."""
 
 
-@dataclass(frozen=True, slots=True)
-class ReloadReport:
+class ReloadReport(msgspec.Struct, frozen=True):
     """The result of reloading the configuration."""
 
     changes: tuple[str, ...] = ()

@@ -9,8 +9,9 @@ to a standby while its primary is up do more harm than an error.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Final
+
+import msgspec
 
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.datacenter_ranking import RANKING_WATCHES, DatacenterRanking
@@ -27,8 +28,7 @@ FAILOVER_WATCHES: Final = RANKING_WATCHES
 """What a selection depends on besides the service, unless it `is_local`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Selection:
+class Selection(msgspec.Struct, frozen=True):
     """The result of a lookup."""
 
     instances: list[Instance]

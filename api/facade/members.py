@@ -4,6 +4,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
+import msgspec
+
 from shoal.api.answers.members import ExplanationAnswer
 from shoal.api.facade.excuses import Excuse, excuse_of
 from shoal.api.facade.explain import explain
@@ -76,8 +78,7 @@ class MemberView:
         return with_reserved_tags(self.tags, self.region, self.datacenter)
 
 
-@dataclass(frozen=True, slots=True)
-class Overview:
+class Overview(msgspec.Struct, frozen=True):
     """A summary of the member list."""
 
     oldest_id: str

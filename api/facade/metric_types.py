@@ -1,30 +1,29 @@
 """Metric values and their constructors, independent of any exposition format."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import Literal
+
+import msgspec
 
 from shoal.protocol.distribution import Distribution
 
 
-@dataclass(frozen=True, slots=True)
-class Sample:
+class Sample(msgspec.Struct, frozen=True):
     """One value of a metric."""
 
     value: float
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: Mapping[str, str] = msgspec.field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class Histogram:
+class Histogram(msgspec.Struct, frozen=True):
     """One histogram series."""
 
     buckets: tuple[tuple[float, int], ...]
     """Pairs of upper bound and cumulative count, in ascending order."""
     count: int
     sum: float
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: Mapping[str, str] = msgspec.field(default_factory=dict)
 
     @classmethod
     def of(cls, distribution: Distribution, labels: Mapping[str, str] | None = None) -> "Histogram":
@@ -33,8 +32,7 @@ class Histogram:
         return cls(buckets, sum(distribution.counts), distribution.total, labels or {})
 
 
-@dataclass(frozen=True, slots=True)
-class Metric:
+class Metric(msgspec.Struct, frozen=True):
     """A metric family; a counter's name ends in `_total`."""
 
     name: str
@@ -47,8 +45,7 @@ Row = tuple[*tuple[str, ...], int]
 """The values of a sample's labels, followed by its own value."""
 
 
-@dataclass(frozen=True, slots=True)
-class LargeGauge:
+class LargeGauge(msgspec.Struct, frozen=True):
     """A gauge whose samples are made as they are written. Holding them all would trigger full garbage collections."""
 
     name: str

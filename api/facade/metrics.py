@@ -1,7 +1,8 @@
 """Measures a node: the name, help text and source of each metric."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+
+import msgspec
 
 from shoal.api.facade.metric_types import Metric, Sample, counter, counter_by, gauge, gauge_by, histogram
 from shoal.node.node import Node
@@ -16,8 +17,7 @@ from shoal.protocol.ulid import format_ulid
 DNS_RCODES = ("NOERROR", "NXDOMAIN", "SERVFAIL", "REFUSED", "FORMERR", "NOTIMP", "BADVERS")
 
 
-@dataclass(slots=True)
-class HandlerStats:
+class HandlerStats(msgspec.Struct):
     """An event handler's counters, which its sink keeps current."""
 
     queued: int = 0
@@ -32,11 +32,10 @@ class HandlerStats:
     """Whether the latest delivery failed and is to be repeated."""
 
 
-@dataclass(slots=True)
-class DnsStats:
+class DnsStats(msgspec.Struct):
     """The DNS listener's counters, which it keeps current."""
 
-    responses: dict[str, int] = field(default_factory=lambda: dict.fromkeys(DNS_RCODES, 0))
+    responses: dict[str, int] = msgspec.field(default_factory=lambda: dict.fromkeys(DNS_RCODES, 0))
     truncated: int = 0
     dropped: int = 0
     cache_misses: int = 0

@@ -4,9 +4,10 @@ A loopback address means something different on every host, so it is a target on
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import NamedTuple
+
+import msgspec
 
 from shoal.api.facade.catalog import CatalogNode
 from shoal.api.facade.facade import Facade
@@ -24,8 +25,7 @@ class Target(NamedTuple):
     instance: Instance
 
 
-@dataclass(frozen=True, slots=True)
-class AgentTargets:
+class AgentTargets(msgspec.Struct, frozen=True):
     """The agents that a client can scrape, and the names of the members that it cannot."""
 
     targets: list[Target]

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import Enum
 
+import msgspec
+
 
 class BadFilter(ValueError):
     """The filter is malformed or selects an unknown field."""
@@ -30,22 +32,19 @@ class Match:
     value: str | None
 
 
-@dataclass(frozen=True, slots=True)
-class Not:
+class Not(msgspec.Struct, frozen=True):
     """The negation of an expression."""
 
     part: "Expression"
 
 
-@dataclass(frozen=True, slots=True)
-class And:
+class And(msgspec.Struct, frozen=True):
     """Expressions joined by `and`."""
 
     parts: tuple["Expression", ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Or:
+class Or(msgspec.Struct, frozen=True):
     """Expressions joined by `or`."""
 
     parts: tuple["Expression", ...]

@@ -5,9 +5,10 @@ is empty. A field that the schema has but an entry lacks takes Go's zero value.
 """
 
 from collections.abc import Container, Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any, Final, get_args, get_origin, get_type_hints, is_typeddict
+
+import msgspec
 
 
 class FieldKind(Enum):
@@ -25,12 +26,11 @@ class FieldKind(Enum):
     """A list of structs. A match succeeds if it succeeds for any element."""
 
 
-@dataclass(frozen=True, slots=True)
-class Field:
+class Field(msgspec.Struct, frozen=True):
     """A field, with its nested fields."""
 
     kind: FieldKind
-    fields: "Schema" = field(default_factory=dict)
+    fields: "Schema" = msgspec.field(default_factory=dict)
     """The fields of a struct, or of each struct in a list."""
     value: "Field | None" = None
     """The type of a map's values."""

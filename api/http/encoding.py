@@ -1,7 +1,6 @@
 """JSON encoding: whole values, large lists in steps (see `shoal.node.runtime.scheduler`), and RFC 3339 timestamps."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from io import BytesIO
 from typing import Any, Final, TypeAlias
 
@@ -16,16 +15,14 @@ PRETTY_INDENT: Final = 4
 Keep: TypeAlias = Callable[[Mapping[str, Any]], bool]
 
 
-@dataclass(frozen=True, slots=True)
-class JsonList:
+class JsonList(msgspec.Struct, frozen=True):
     """A lazy list that `write_json` encodes one entry per step. `keep` filters the entries."""
 
     entries: Iterable[Any]
     keep: Keep | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class JsonObject:
+class JsonObject(msgspec.Struct, frozen=True):
     """Like `JsonList`, for an object. `keep` filters by value."""
 
     entries: Iterable[tuple[str, Any]]

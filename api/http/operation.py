@@ -4,6 +4,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
+import msgspec
+
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE
@@ -14,8 +16,7 @@ ATTRIBUTE: Final = "operation"
 """The handler attribute that holds the `Operation`. `functools.wraps` copies it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Parameter:
+class Parameter(msgspec.Struct, frozen=True):
     """A query parameter."""
 
     name: str

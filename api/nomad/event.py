@@ -8,10 +8,10 @@ reader that falls behind the buffer is disconnected. Other topics are accepted a
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+import msgspec
 import trio
 
 from shoal.api.facade import Facade
@@ -52,8 +52,7 @@ TOPIC: Final = Parameter(
 START_INDEX: Final = Parameter("index", "Start with the buffered events at or above this index.", Index)
 
 
-@dataclass(frozen=True, slots=True)
-class Subscription:
+class Subscription(msgspec.Struct, frozen=True):
     """The events that one client asked for."""
 
     topics: frozenset[tuple[str, str]]

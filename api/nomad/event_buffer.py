@@ -11,9 +11,9 @@ still there.
 
 from collections import deque
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+import msgspec
 import trio
 
 from shoal.api.facade import Facade
@@ -48,15 +48,14 @@ class Batch(NamedTuple):
     entries: list[Entry]
 
 
-@dataclass(frozen=True, slots=True)
-class _Reported:
+class _Reported(msgspec.Struct, frozen=True):
     """What the events so far say about one node."""
 
     index: int = 0
     region: str = ""
     node: NomadNode | None = None
     """None for an external node, which runs no agent."""
-    registrations: Mapping[str, NomadRegistration] = field(default_factory=dict)
+    registrations: Mapping[str, NomadRegistration] = msgspec.field(default_factory=dict)
 
 
 _NOTHING: Final = _Reported()

@@ -4,11 +4,12 @@ They apply in this order, as in Nomad: a page counts only filtered entries, and 
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from hashlib import sha256
 from math import inf
 from operator import itemgetter
 from typing import Final
+
+import msgspec
 
 from shoal.api.filter.expression import BadFilter
 from shoal.api.filter.filter import bind_filter, keep_all, read_expression
@@ -29,8 +30,7 @@ CHOICE_BAD: Final = "failed to choose services: Parameter for choose must be in 
 REGISTRATION: Final = schema_of(NomadRegistration)
 
 
-@dataclass(frozen=True, slots=True)
-class Selection:
+class Selection(msgspec.Struct, frozen=True):
     """The selection of one request."""
 
     keep: Callable[[NomadRegistration], bool] = keep_all

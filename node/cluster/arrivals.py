@@ -6,7 +6,8 @@ claim that instead. The peer's record is kept, because the peer may be gone agai
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+
+import msgspec
 
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.ulid import MemberId
@@ -16,8 +17,7 @@ ARRIVALS_MAX = 1_024
 """Peers tracked at once. An invitation lasts at most 10 s, and no cluster grows that fast."""
 
 
-@dataclass(slots=True)
-class _Peer:
+class _Peer(msgspec.Struct):
     record: Record | None = None
     arrived: int = 0
     claimed: int = 0

@@ -1,14 +1,13 @@
 """The result of a join."""
 
-from dataclasses import dataclass
+import msgspec
 
 from shoal.node.deprecation import warn_deprecated
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.ulid import MemberId
 
 
-@dataclass(frozen=True, slots=True)
-class Attempt:
+class Attempt(msgspec.Struct, frozen=True):
     """The result of trying to join through one address or name. If it failed, `reason` says why."""
 
     peer: MemberId | None = None

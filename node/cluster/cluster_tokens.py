@@ -12,7 +12,8 @@ evicts a revocation only if that is the earliest. An evicted revocation's token 
 
 import logging
 from contextlib import suppress
-from dataclasses import dataclass
+
+import msgspec
 
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.cluster.revoker import NotActive
@@ -39,8 +40,7 @@ RECORDS_MAX = 1_024
 _log = logging.getLogger("shoal.token")
 
 
-@dataclass(slots=True)
-class _Entry:
+class _Entry(msgspec.Struct):
     record: TokenRecord
     token: HeldToken
     secret_hash: bytes = b""

@@ -11,10 +11,10 @@ checks for a duplicate name and a free seat.
 import logging
 import random
 from collections.abc import Callable, Container, Mapping
-from dataclasses import dataclass
 from importlib import import_module
 from ipaddress import ip_address
 
+import msgspec
 import trio
 
 from shoal.node.cluster.attempt import Attempt
@@ -71,8 +71,7 @@ def choose_interface(bound: Address, advertised: Address) -> str:
     return default_route_host(ip_address(advertised.host).version) or advertised.host
 
 
-@dataclass(frozen=True, slots=True)
-class _Retry:
+class _Retry(msgspec.Struct, frozen=True):
     """The last attempt at an address that is not a member's, and when the next one is due."""
 
     attempt: Attempt

@@ -1,7 +1,6 @@
 """Display names. Each node publishes its own, and its operator can override those of peers locally."""
 
-from dataclasses import dataclass
-
+import msgspec
 import trio
 
 from shoal.node.events.bus import EventBus
@@ -15,8 +14,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import check_display_name
 
 
-@dataclass(slots=True)
-class _Rename:
+class _Rename(msgspec.Struct):
     id: MemberId
     name: str
     was_listed: bool

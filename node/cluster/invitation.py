@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from weakref import WeakValueDictionary
 
+import msgspec
 import trio
 
 from shoal.node.cluster.arrivals import Arrivals
@@ -61,16 +62,15 @@ class Invitation:
         return self.peer is not None or self.refusal is not None
 
 
-@dataclass(slots=True)
-class _Search:
+class _Search(msgspec.Struct):
     """The state of one invitation, which tries its address both for gossip and over HTTP."""
 
     text: str
     since: int
     gossip: Invitation | None = None
     http: Invitation | None = None
-    dialed: set[Address] = field(default_factory=set)
-    waits: set[Address] = field(default_factory=set)
+    dialed: set[Address] = msgspec.field(default_factory=set)
+    waits: set[Address] = msgspec.field(default_factory=set)
     """Addresses for which it is still queued."""
 
     def found(self) -> Invitation | None:

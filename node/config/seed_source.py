@@ -5,6 +5,8 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import msgspec
+
 from shoal.node.config.text import BLANKS, quote_value, read_path, split_items, unquote
 from shoal.protocol.address import Address, parse_address
 
@@ -17,8 +19,7 @@ _PROGRAM = re.compile(r"[\w./~-]+(?=\s|\Z)")
 _DNS_NAME = re.compile(r"(?=.{1,254}\Z)(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
-class SrvName:
+class SrvName(msgspec.Struct, frozen=True):
     """A name whose SRV records list seeds."""
 
     name: str

@@ -1,6 +1,6 @@
 """Serf's event filter syntax, as in `member-join,user:deploy`, extended with Shoal's own events."""
 
-from dataclasses import dataclass
+import msgspec
 
 from shoal.node.config.suggestion import describe_unknown
 
@@ -13,8 +13,7 @@ _GROUPS = {"*": (*SERF_MEMBER_KINDS, "user", "query"), "service": SERVICE_KINDS,
 """`*` stands only for the events that Serf has, so that a script written for Serf sees no others."""
 
 
-@dataclass(frozen=True, slots=True)
-class Item:
+class Item(msgspec.Struct, frozen=True):
     """One entry of a filter. An empty name matches every name."""
 
     kind: str
@@ -28,8 +27,7 @@ class Item:
         return kind in _GROUPS.get(self.kind, (self.kind,))
 
 
-@dataclass(frozen=True, slots=True)
-class Selector:
+class Selector(msgspec.Struct, frozen=True):
     """A parsed filter."""
 
     items: tuple[Item, ...]

@@ -13,10 +13,10 @@ import heapq
 from bisect import bisect
 from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass, field
 from itertools import islice
 from operator import attrgetter
 
+import msgspec
 import trio
 
 from shoal.node.events.event import KIND_OF, MEMBERS, USER, AnyChange, ChangeBatch, Event, EventKind, Kinds, UserEvent
@@ -36,13 +36,12 @@ STATUS_CHANGES = tuple(kind for kind in ChangeKind if kind not in (ChangeKind.UP
 _by_index = attrgetter("index")
 
 
-@dataclass(slots=True)
-class _Ring:
+class _Ring(msgspec.Struct):
     """The retained events of one kind: all that are above `floor`."""
 
     floor: int
     whole_since: float
-    events: deque[Event] = field(default_factory=deque)
+    events: deque[Event] = msgspec.field(default_factory=deque)
     size: int = 0
     """The bytes that its user events carry."""
     evicted_count: int = 0

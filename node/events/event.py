@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum
 from typing import ClassVar
 
+import msgspec
+
 from shoal.node.arguments import (
     as_texts,
 )
@@ -149,8 +151,7 @@ class Event:
     change: AnyChange
 
 
-@dataclass(frozen=True, slots=True)
-class ChangeBatch:
+class ChangeBatch(msgspec.Struct, frozen=True):
     """Consecutive events, oldest first."""
 
     entries: tuple[Event, ...]

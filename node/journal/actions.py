@@ -7,13 +7,13 @@ is ever copied. Each front end only says who is calling, by running its handlers
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+
+import msgspec
 
 from shoal.node.storage.tokens import HeldToken
 
 
-@dataclass(slots=True)
-class Requester:
+class Requester(msgspec.Struct):
     """The origin of the request that a task is serving."""
 
     via: str

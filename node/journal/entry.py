@@ -1,11 +1,12 @@
 """The values that go into the journal and come out of it."""
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from itertools import compress
 from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, get_type_hints
+
+import msgspec
 
 FIELD_SIZE_MAX = 256
 """Longer text is truncated to this many bytes, so that an entry fits in a database page."""
@@ -101,16 +102,14 @@ class Crash(NamedTuple):
     """When the next run began, once it has."""
 
 
-@dataclass(frozen=True, slots=True)
-class Retention:
+class Retention(msgspec.Struct, frozen=True):
     """The limits of the journal."""
 
     age_s: float
     size: int
 
 
-@dataclass(frozen=True, slots=True)
-class Search:
+class Search(msgspec.Struct, frozen=True):
     """A request for one page."""
 
     kinds: Collection[str]
@@ -121,8 +120,7 @@ class Search:
     cursor: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Page:
+class Page(msgspec.Struct, frozen=True):
     """Entries, newest first."""
 
     entries: list[dict[str, Any]]

@@ -15,7 +15,8 @@ import logging
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+
+import msgspec
 
 from shoal.node.process.log import FIELDS, LOGGERS
 from shoal.node.process.periodic import sleep_until_due
@@ -32,8 +33,7 @@ Template = tuple[str, int, str]
 """A template: the logger's name, the level and the format string."""
 
 
-@dataclass(slots=True)
-class _Message:
+class _Message(msgspec.Struct):
     """A message, and how often it has been suppressed."""
 
     text: str

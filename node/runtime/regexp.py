@@ -14,9 +14,10 @@ far above anything that would fit in `STEP_COUNT_MAX`, short of padding, and kee
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from time import thread_time
 from typing import Any, Final
+
+import msgspec
 
 from shoal.protocol.catalog.text import quote
 
@@ -86,8 +87,7 @@ class SlowRegexp(Exception):
     """Matching exceeded `LISTING_S_MAX`."""
 
 
-@dataclass(slots=True)
-class TimeSpent:
+class TimeSpent(msgspec.Struct):
     """The CPU time that all expressions of one filter have used. A stall of the process must not reject a filter."""
 
     total_s: float = 0.0

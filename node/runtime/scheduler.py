@@ -27,12 +27,12 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Hashable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass, field
 from math import inf
 from time import thread_time
 from types import GeneratorType
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
+import msgspec
 import trio
 
 from shoal.protocol.bounded import put_bounded
@@ -80,14 +80,13 @@ class Abandoned(Exception):
     """A job was dropped from the queue because its client has gone."""
 
 
-@dataclass(eq=False, slots=True)
-class _QueuedJob:
+class _QueuedJob(msgspec.Struct, eq=False):
     start: Callable[[Any], Any]
     argument: Any
     has_started: bool = False
     result: Any = None
     error: Exception | None = None
-    done: trio.Event = field(default_factory=trio.Event)
+    done: trio.Event = msgspec.field(default_factory=trio.Event)
 
     def suspend(self, steps: Steps[Any]) -> None:
         self.start = iter

@@ -18,10 +18,10 @@ import logging
 import traceback
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeVar, TypeVarTuple
 
+import msgspec
 import trio
 
 from shoal.node.runtime.host import wall_time
@@ -58,8 +58,7 @@ _observers: dict[int, list[tuple[str, BaseException]]] = {}
 _log = logging.getLogger("shoal.node")
 
 
-@dataclass(frozen=True, slots=True)
-class PartErrors:
+class PartErrors(msgspec.Struct, frozen=True):
     """The contained errors of one part since the node started."""
 
     count: int
@@ -142,8 +141,7 @@ class Supervisor:
                 observed.append((part, error))
 
 
-@dataclass(frozen=True, slots=True)
-class _Block:
+class _Block(msgspec.Struct, frozen=True):
     """Reports and suppresses the errors of a `with` block. A cancellation passes through, also in a group."""
 
     supervisor: Supervisor

@@ -5,9 +5,9 @@ disk and then applies it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
+import msgspec
 import trio
 
 from shoal.node.storage.services import CONFIGURED, NODE, Edit, Registered, encode_definition
@@ -46,8 +46,7 @@ _LIMITS = (
 )
 
 
-@dataclass(slots=True)
-class LocalCheck:
+class LocalCheck(msgspec.Struct):
     """A check of this node, with the state that is not published."""
 
     check: Check

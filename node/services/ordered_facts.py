@@ -13,9 +13,9 @@ Order is not worth sending clients to a broken instance, so a failing check is h
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from math import inf
 
+import msgspec
 import trio
 
 from shoal.protocol.catalog.check import CHECK_PREFIX, Check, CheckStatus
@@ -37,13 +37,12 @@ HELD_MAX = 2_048
 """Facts per owner. Releasing more at once would stall the event loop."""
 
 
-@dataclass(slots=True)
-class _Hold:
+class _Hold(msgspec.Struct):
     deadline: float
     """Infinite once the gap no longer holds facts back."""
     failures_deadline: float = inf
-    facts: dict[bytes, Fact] = field(default_factory=dict)
-    split_keys: set[bytes] = field(default_factory=set)
+    facts: dict[bytes, Fact] = msgspec.field(default_factory=dict)
+    split_keys: set[bytes] = msgspec.field(default_factory=set)
     """The keys of the large values that were touched since they were last found whole."""
 
 

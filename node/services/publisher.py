@@ -12,10 +12,11 @@ The node's manifest, if there is one, follows the failing service checks.
 
 import logging
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
+import msgspec
 import trio
 
 from shoal.node.runtime.host import wall_time
@@ -46,8 +47,7 @@ class Publish(Protocol):
         """Publish the current value of a key; None deletes the key."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Published:
+class _Published(msgspec.Struct, frozen=True):
     check: Check
     value: bytes
     token: int

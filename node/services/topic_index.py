@@ -12,8 +12,8 @@ with the same numbers. A part is created as a copy when it is first read, so a d
 
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass, field
 
+import msgspec
 import trio
 
 from shoal.protocol.bounded import discard_from, put_bounded
@@ -40,13 +40,12 @@ LINKS: Topic = ("links", "")
 """Changes when another datacenter becomes usable or unusable from this node, or its distance changes."""
 
 
-@dataclass(slots=True)
-class _Waiting:
+class _Waiting(msgspec.Struct):
     """The tasks that wait for one topic."""
 
     sources: Collection[Topic]
     """Other topics whose changes wake them."""
-    event: trio.Event = field(default_factory=trio.Event)
+    event: trio.Event = msgspec.field(default_factory=trio.Event)
     count: int = 0
 
 

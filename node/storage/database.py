@@ -16,11 +16,11 @@ import sqlite3
 import threading
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
+import msgspec
 import trio
 
 from shoal.node.process import inherited
@@ -61,12 +61,11 @@ def write_row(table: str, key: object, value: object, *more: object, key_column:
 write_meta = partial(write_row, "meta", key_column="key")
 
 
-@dataclass(slots=True)
-class Batch:
+class Batch(msgspec.Struct):
     """The statements of one transaction, and its result."""
 
-    statements: list[Statement] = field(default_factory=list)
-    retried: dict[str, Statement] = field(default_factory=dict)
+    statements: list[Statement] = msgspec.field(default_factory=list)
+    retried: dict[str, Statement] = msgspec.field(default_factory=dict)
     """Those that move to the next batch if this one fails, by the row that they write."""
     is_synced: bool = False
     """Whether any of them must survive a power cut."""

@@ -1,7 +1,6 @@
 """Storage for services and checks. Definitions are stored as JSON, so that later versions can read them."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
 from math import inf
 from typing import Any, Literal, TypeVar
 
@@ -28,8 +27,7 @@ Registered = tuple[Literal["services", "checks", "maintenance"], str]
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class StoredState:
+class StoredState(msgspec.Struct, frozen=True):
     """The last result of a check."""
 
     status: CheckStatus
@@ -38,15 +36,14 @@ class StoredState:
     """When a TTL ends, in Unix seconds; 0 once it has ended, and for other kinds of check."""
 
 
-@dataclass(slots=True)
-class Edit:
+class Edit(msgspec.Struct):
     """A set of changes by id, where None means deletion. Deleting a check also deletes its state."""
 
-    services: dict[str, Service | None] = field(default_factory=dict)
-    checks: dict[str, CheckDefinition | None] = field(default_factory=dict)
-    states: dict[str, None] = field(default_factory=dict)
+    services: dict[str, Service | None] = msgspec.field(default_factory=dict)
+    checks: dict[str, CheckDefinition | None] = msgspec.field(default_factory=dict)
+    states: dict[str, None] = msgspec.field(default_factory=dict)
     """Deletions only. `ServiceStore.save_states` writes states."""
-    maintenance: dict[str, str | None] = field(default_factory=dict)
+    maintenance: dict[str, str | None] = msgspec.field(default_factory=dict)
     """The reason by service id."""
     token_id: str = ""
     """The id of the token that the new entries were registered with, or `CONFIGURED`; empty: without --acl."""
@@ -59,8 +56,7 @@ class Edit:
         return bool(self.services or self.checks or self.states or self.maintenance)
 
 
-@dataclass(slots=True)
-class StoredServices:
+class StoredServices(msgspec.Struct):
     """Everything stored about services and checks."""
 
     services: dict[str, Service]

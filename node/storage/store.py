@@ -8,7 +8,7 @@ queue a change; see `database`.
 import struct
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import astuple, dataclass, field
+from dataclasses import astuple
 from typing import Literal, TypeVar
 
 import msgspec
@@ -49,22 +49,20 @@ _CURSOR = struct.Struct(">16s4Q")
 """The fields of a `Cursor`. Each is a row of `meta` under `cursor:<sender>:<run>`, which older versions ignore."""
 
 
-@dataclass(frozen=True, slots=True)
-class OwnState:
+class OwnState(msgspec.Struct, frozen=True):
     """The node's own state from its previous run."""
 
     reserve: int = 0
     """Incarnations below this may have been used; 0 at the first start."""
     left: bool = False
     """Whether the node was told to leave."""
-    tag_changes: Mapping[str, str | None] = field(default_factory=dict)
+    tag_changes: Mapping[str, str | None] = msgspec.field(default_factory=dict)
     """Tags set at runtime, with None for deleted ones. They override the configuration."""
     is_lone: bool = False
     """Whether the node is known never to have had a contact."""
 
 
-@dataclass(frozen=True, slots=True)
-class StoredToken:
+class StoredToken(msgspec.Struct, frozen=True):
     """A token as stored, without its secret. Times are unix seconds."""
 
     hash: bytes

@@ -2,9 +2,10 @@
 
 import logging
 import os
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+import msgspec
 
 from shoal.node.config.config import Config
 from shoal.node.config.parse import reported_at
@@ -22,8 +23,7 @@ NO_SIGNER = "no live member has the CA's key"
 _log = logging.getLogger("shoal.tls")
 
 
-@dataclass(frozen=True, slots=True)
-class Authority:
+class Authority(msgspec.Struct, frozen=True):
     """The cluster's CA, as this host knows it."""
 
     certificate: str

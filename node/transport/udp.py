@@ -13,8 +13,8 @@ import struct
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
 
+import msgspec
 import trio
 
 from shoal.node.process.inherited import close_in_children
@@ -49,8 +49,7 @@ READ_SIZE = PACKET_SIZE_MAX + 1
 _log = logging.getLogger("shoal.driver")
 
 
-@dataclass(slots=True)
-class Traffic:
+class Traffic(msgspec.Struct):
     """Traffic counters since the start."""
 
     datagrams_in: int = 0

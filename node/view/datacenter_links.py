@@ -13,11 +13,11 @@ therefore blocks a link. The result concerns only this node, and never affects a
 import errno
 from collections import deque
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
 from functools import partial
 from itertools import cycle, islice
 from typing import Final
 
+import msgspec
 import trio
 
 from shoal.node.transport.driver import Driver, MembersChanged
@@ -43,14 +43,13 @@ CHANGE_S: Final = 0.002
 """The reported time follows only changes that exceed both, so that jitter wakes no blocking query."""
 
 
-@dataclass(slots=True)
-class _Link:
+class _Link(msgspec.Struct):
     """A datacenter that has listed members, and what this node has measured of it."""
 
-    members: set[MemberId] = field(default_factory=set)
-    live: set[MemberId] = field(default_factory=set)
+    members: set[MemberId] = msgspec.field(default_factory=set)
+    live: set[MemberId] = msgspec.field(default_factory=set)
     is_blocked: bool = False
-    samples_s: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES))
+    samples_s: deque[float] = msgspec.field(default_factory=lambda: deque(maxlen=SAMPLES))
     rtt_s: float | None = None
     responder: MemberId | None = None
     """The member that responded last."""

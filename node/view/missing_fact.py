@@ -6,8 +6,9 @@ A node that misses nobody, and is sure of that, publishes none.
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Final, Self
+
+import msgspec
 
 from shoal.node.view.gaps import Gap
 from shoal.protocol.ulid import ULID_SIZE, MemberId, ulid_time_ms
@@ -19,8 +20,7 @@ _UNSURE: Final = 1
 _RANGE: Final = 2
 
 
-@dataclass(frozen=True, slots=True)
-class Missing:
+class Missing(msgspec.Struct, frozen=True):
     """The value of the fact. The default stands for its absence."""
 
     ids: tuple[MemberId, ...] = ()

@@ -10,9 +10,10 @@ is never lost because of its output. Names and IDs are strict, because two diffe
 
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass
 from math import isfinite
 from typing import Any, Final
+
+import msgspec
 
 from shoal.protocol.catalog.duration import DURATION_MAX, SECOND, parse_duration
 from shoal.protocol.catalog.text import quote, shorten
@@ -32,8 +33,7 @@ class Undecoded(InvalidRequest):
         self.reason = reason
 
 
-@dataclass(frozen=True, slots=True)
-class IgnoredKey:
+class IgnoredKey(msgspec.Struct, frozen=True):
     """A key whose value had no effect."""
 
     path: tuple[str, ...]

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
+import msgspec
+
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.catalog.service import Service
@@ -10,8 +12,7 @@ from shoal.protocol.catalog.service import Service
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
-class Indexed(Generic[T]):
+class Indexed(msgspec.Struct, Generic[T], frozen=True):
     """A value with the indexes of its creation and its last change."""
 
     value: T

@@ -17,9 +17,10 @@ dismissal from hiding a later loss, whatever the clocks say. Releases up to 0.5.
 0.6.0 reads only reapings and dismissals.
 """
 
-from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, NamedTuple, Self
+
+import msgspec
 
 from shoal.protocol.catalog.bounds import REQUIRED_TAGS_MAX, SERVICE_ID_LENGTH_MAX, SERVICE_NAME_LENGTH_MAX
 from shoal.protocol.catalog.external import DATACENTER_LENGTH_MAX
@@ -54,8 +55,7 @@ _FIELDS_MIN: Final = 10
 """The fields of a loss that 0.7.0 reads and writes."""
 
 
-@dataclass(frozen=True, slots=True)
-class Reaping:
+class Reaping(msgspec.Struct, frozen=True):
     """A node's last instance of a service, which it deregistered because a check stayed critical."""
 
     service: str

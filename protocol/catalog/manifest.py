@@ -14,9 +14,10 @@ the digest of an external service also covers the checks of its node.
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, NamedTuple, Self
+
+import msgspec
 
 from shoal.protocol.catalog.check import PENDING_ID, Check, CheckStatus
 from shoal.protocol.wire.field import FIELDS_MAX, U63_MAX, expect_bytes, expect_fields, expect_int, pack, unpack
@@ -30,8 +31,7 @@ _STATUSES: Final = tuple(CheckStatus)
 _TOKEN_PERSON: Final = b"shoal-check"
 
 
-@dataclass(frozen=True, slots=True)
-class Manifest:
+class Manifest(msgspec.Struct, frozen=True):
     """The checks of one scope at the moment when the manifest was published."""
 
     digest: int

@@ -15,6 +15,8 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, Self
 
+import msgspec
+
 from shoal.protocol.characters import is_printable
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.license.signing_key import SigningKey
@@ -56,8 +58,7 @@ _DOMAIN = b"shoal cluster token 1\x00"
 _DIGEST_SIZE = 32
 
 
-@dataclass(frozen=True, slots=True)
-class Grant:
+class Grant(msgspec.Struct, frozen=True):
     """The public part of a cluster token. Times are Unix milliseconds."""
 
     raw: bytes

@@ -15,8 +15,9 @@ reconnect.
 
 from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import count
+
+import msgspec
 
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.rekey.updater import KeyUpdater
@@ -50,8 +51,7 @@ class RotationIncomplete(InvalidRequest):
     """The rotation did not make its key primary. The message says why, and what to do."""
 
 
-@dataclass(frozen=True, slots=True)
-class RotationDone:
+class RotationDone(msgspec.Struct, frozen=True):
     """The result of a rotation: the new key is primary, and the previous keys are retired."""
 
     key_id: bytes

@@ -19,6 +19,8 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Any
 
+import msgspec
+
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
@@ -71,8 +73,7 @@ class OwnHello:
     """Lowest and highest protocol version that this node offers."""
 
 
-@dataclass(frozen=True, slots=True)
-class PeerHello:
+class PeerHello(msgspec.Struct, frozen=True):
     """The content of the peer's hello. It is authenticated once the handshake reaches `DECIDING`."""
 
     id: MemberId
@@ -90,8 +91,7 @@ class PeerHello:
     """The cluster key this stream is bound to."""
 
 
-@dataclass(frozen=True, slots=True)
-class SealedHello:
+class SealedHello(msgspec.Struct, frozen=True):
     """A received hello whose encrypted part has not been opened yet."""
 
     kind: int

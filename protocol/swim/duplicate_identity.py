@@ -24,8 +24,9 @@ by three probe timeouts otherwise.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from enum import Enum, auto
+
+import msgspec
 
 from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
@@ -66,14 +67,13 @@ Found = Callable[[float, Holder], None]
 """A callback that receives the time and the result."""
 
 
-@dataclass(slots=True)
-class _Check:
+class _Check(msgspec.Struct):
     id: MemberId
     twin: Process
     address: Address
     stream: int
     asks_left: int = ASKS
-    waiting: list[Found] = field(default_factory=list)
+    waiting: list[Found] = msgspec.field(default_factory=list)
 
 
 class DuplicateCheck:

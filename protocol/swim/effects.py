@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import Enum
 
+import msgspec
+
 from shoal.protocol.address import Address
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.purpose import Purpose
@@ -32,8 +34,7 @@ class Send:
     """Never include an introduction, even if `to` may not know this node."""
 
 
-@dataclass(frozen=True, slots=True)
-class Dial:
+class Dial(msgspec.Struct, frozen=True):
     """Open a stream and run the handshake. Report the result with `handle_stream_opened` or `handle_stream_closed`."""
 
     stream: int
@@ -43,8 +44,7 @@ class Dial:
     purpose: Purpose
 
 
-@dataclass(frozen=True, slots=True)
-class StreamVerdict:
+class StreamVerdict(msgspec.Struct, frozen=True):
     """Continue a proposed handshake, or reject it with a reason."""
 
     stream: int
@@ -61,8 +61,7 @@ class StreamSend:
     """More messages follow. Call `Engine.handle_stream_sent` once this one has been written."""
 
 
-@dataclass(frozen=True, slots=True)
-class StreamClose:
+class StreamClose(msgspec.Struct, frozen=True):
     """Close a stream. The engine has already dropped its state."""
 
     stream: int
@@ -85,22 +84,19 @@ class JoinEnded:
     """Whether that peer was already a live member at the time of the handshake."""
 
 
-@dataclass(frozen=True, slots=True)
-class Synced:
+class Synced(msgspec.Struct, frozen=True):
     """This node has the members and facts of `peer`. Emitted only while `PeerTable.needs_sync`."""
 
     peer: MemberId
 
 
-@dataclass(frozen=True, slots=True)
-class PersistReserve:
+class PersistReserve(msgspec.Struct, frozen=True):
     """Store the incarnation reserve. Lower incarnations may have been used, so the next run must not reuse them."""
 
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
-class PersistJoinTime:
+class PersistJoinTime(msgspec.Struct, frozen=True):
     """Store that this node is joining now, as a newcomer or after a leave. `Engine.start` takes it as `joined_at`."""
 
     at: float
@@ -142,15 +138,13 @@ class PersistContact:
     contact: Contact
 
 
-@dataclass(frozen=True, slots=True)
-class ForgetContact:
+class ForgetContact(msgspec.Struct, frozen=True):
     """Drop a contact from the store."""
 
     id: MemberId
 
 
-@dataclass(frozen=True, slots=True)
-class RevocationMerged:
+class RevocationMerged(msgspec.Struct, frozen=True):
     """Store a revocation or reinstatement, and drop any state kept for a revoked peer."""
 
     revocation: Revocation
@@ -158,8 +152,7 @@ class RevocationMerged:
     """How long its subject was on this node's list, or None if it never was. Store it with the revocation."""
 
 
-@dataclass(frozen=True, slots=True)
-class RevocationDropped:
+class RevocationDropped(msgspec.Struct, frozen=True):
     """Delete a stored revocation that was evicted to make space for others."""
 
     id: MemberId
@@ -173,29 +166,25 @@ class FactMerged:
     fact: Fact | None
 
 
-@dataclass(frozen=True, slots=True)
-class FactDropped:
+class FactDropped(msgspec.Struct, frozen=True):
     """A fact was removed without a tombstone."""
 
     fact: Fact
 
 
-@dataclass(frozen=True, slots=True)
-class FactsMissing:
+class FactsMissing(msgspec.Struct, frozen=True):
     """This node lacks a value that a live member publishes, because a gap has stayed open or the catalog is full."""
 
     owner: MemberId
 
 
-@dataclass(frozen=True, slots=True)
-class Expelled:
+class Expelled(msgspec.Struct, frozen=True):
     """This node was revoked. It sends nothing more until it joins or is invited."""
 
     revocation: Revocation
 
 
-@dataclass(frozen=True, slots=True)
-class SteppedDown:
+class SteppedDown(msgspec.Struct, frozen=True):
     """This node is leaving because a new member with a lower ID took the license's last seat."""
 
 
@@ -240,8 +229,7 @@ class Changed:
     change: Change
 
 
-@dataclass(frozen=True, slots=True)
-class Traced:
+class Traced(msgspec.Struct, frozen=True):
     """Write a debug log line. Emitted only while `Context.traces` is set."""
 
     step: str
@@ -251,15 +239,13 @@ class Traced:
     """Names and values, in log order. The names of durations in seconds end in `_s`."""
 
 
-@dataclass(frozen=True, slots=True)
-class DatagramsBlocked:
+class DatagramsBlocked(msgspec.Struct, frozen=True):
     """A member is reachable over TCP, but no datagrams get through."""
 
     id: MemberId
 
 
-@dataclass(frozen=True, slots=True)
-class PathChanged:
+class PathChanged(msgspec.Struct, frozen=True):
     """The path to a member drops large datagrams, or has recovered. `DatagramsBlocked` reports the third condition."""
 
     id: MemberId
@@ -278,46 +264,39 @@ class KeyChangeReceived:
     """All ADD changes in the same message."""
 
 
-@dataclass(frozen=True, slots=True)
-class OthersDropped:
+class OthersDropped(msgspec.Struct, frozen=True):
     """This node has left and has removed all other members and their facts.
 
     No `Changed` effects are emitted for them, because their state has not changed.
     """
 
 
-@dataclass(frozen=True, slots=True)
-class LeaveEnded:
+class LeaveEnded(msgspec.Struct, frozen=True):
     """The leave has been acknowledged or has timed out."""
 
 
-@dataclass(frozen=True, slots=True)
-class RestartAnnounced:
+class RestartAnnounced(msgspec.Struct, frozen=True):
     """The announcement of a restart has been acknowledged or has timed out, so the process may exit."""
 
 
-@dataclass(frozen=True, slots=True)
-class StartRaised:
+class StartRaised(msgspec.Struct, frozen=True):
     """Restart the datagram counter under this incarnation, because peers remember a later run of this node."""
 
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
-class Cloned:
+class Cloned(msgspec.Struct, frozen=True):
     """Another process has this node's identity and takes precedence. Log the reason and stop."""
 
     address: Address | None
     """The other process's address, or None if this node only learned of it by being rejected."""
 
 
-@dataclass(frozen=True, slots=True)
-class Refuted:
+class Refuted(msgspec.Struct, frozen=True):
     """This node refuted an accusation. Frequent refutations suggest that its address is unreachable."""
 
 
-@dataclass(frozen=True, slots=True)
-class DuplicateFound:
+class DuplicateFound(msgspec.Struct, frozen=True):
     """Another process has joined, or tried to join, with this node's identity. This node keeps running."""
 
     address: Address

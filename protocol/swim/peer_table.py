@@ -14,10 +14,11 @@ members, and at least two. Each peer is in one `PeerState`, which only `TRANSITI
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
 from typing import Final
+
+import msgspec
 
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
@@ -111,13 +112,12 @@ class View(Enum):
     COMPLETE = auto()
 
 
-@dataclass(slots=True)
-class _Loss:
+class _Loss(msgspec.Struct):
     """The current loss, whose peers are SILENT until they return."""
 
     size: int = 0
     """How many peers have failed, including those that have returned or ended since."""
-    seen_alive: set[MemberId] = field(default_factory=set)
+    seen_alive: set[MemberId] = msgspec.field(default_factory=set)
     """The SILENT peers that this run has seen alive. Only those can isolate the node."""
     doubted_since: float | None = None
     """None unless the loss is large."""

@@ -5,10 +5,11 @@ gossiped. `protocol.swim.keys` implements them.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import IntEnum
 from hashlib import blake2b
 from typing import Any
+
+import msgspec
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
@@ -47,8 +48,7 @@ class KeyStep(IntEnum):
     RETIRE = 3
 
 
-@dataclass(frozen=True, slots=True)
-class KeyChange:
+class KeyChange(msgspec.Struct, frozen=True):
     """One step for one key, signed by a member or with the operator key.
 
     It outlives the issuer's membership, so it includes the issuer's public key, to which the issuer's ID commits.

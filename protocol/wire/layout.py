@@ -13,7 +13,7 @@ M = TypeVar("M")
 
 
 class Layouts(Generic[M]):
-    """A table of such messages. Each row has a kind, its dataclass, and a function that validates each field."""
+    """A table of such messages. Each row has a kind, its class, and a function that validates each field."""
 
     def __init__(self, rows: dict[int, tuple[type[M], list[Callable[[Any], object]]]]) -> None:
         self._rows = rows
@@ -21,7 +21,7 @@ class Layouts(Generic[M]):
 
     def encode(self, message: Any) -> tuple[object, ...]:
         """Return the msgpack array for a message."""
-        return (self._kinds[type(message)], *map(partial(getattr, message), message.__match_args__))
+        return (self._kinds[type(message)], *map(partial(getattr, message), type(message).__match_args__))
 
     def read(self, item: tuple[Any, ...]) -> M | Unknown:
         """Decode an array. A kind that is not in the table is left to `read_unknown`."""

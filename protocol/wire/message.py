@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import TypeVar, dataclass_transform
 
+import msgspec
+
 from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange
@@ -60,8 +62,7 @@ class PingReq:
     budget_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class RecordReq:
+class RecordReq(msgspec.Struct, frozen=True):
     """Asks `target` to prove that it is alive with a record above this incarnation. A relay forwards it."""
 
     target: MemberId
@@ -75,23 +76,20 @@ class Nack:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
-class Forgotten:
+class Forgotten(msgspec.Struct, frozen=True):
     """Tells a member that it was reaped, pruned or accused at this incarnation, and must publish a higher one."""
 
     subject: MemberId
     incarnation: int
 
 
-@dataclass(frozen=True, slots=True)
-class NoSeat:
+class NoSeat(msgspec.Struct, frozen=True):
     """Tells a new member to leave, because `winner` has a lower ID and took the license's last seat."""
 
     winner: MemberId
 
 
-@dataclass(frozen=True, slots=True)
-class TwinPing:
+class TwinPing(msgspec.Struct, frozen=True):
     """Asks whether a member is still running, because another process at `address` claims its identity."""
 
     number: int
@@ -99,13 +97,11 @@ class TwinPing:
     address: Address
 
 
-@dataclass(frozen=True, slots=True)
-class ShowKeys:
+class ShowKeys(msgspec.Struct, frozen=True):
     """Asks which keys the receiver has, after it has merged the claims in the same packet."""
 
 
-@dataclass(frozen=True, slots=True)
-class KeysShown:
+class KeysShown(msgspec.Struct, frozen=True):
     """The response to `ShowKeys`: the IDs of the sender's installed keys, and its view hash."""
 
     key_ids: tuple[bytes, ...]
@@ -113,8 +109,7 @@ class KeysShown:
     view_hash: int
 
 
-@dataclass(frozen=True, slots=True)
-class Padding:
+class Padding(msgspec.Struct, frozen=True):
     """Follows a ping that tests the path. The response is a bare ack with the same padding."""
 
     size: int
@@ -133,8 +128,7 @@ class Claim:
     age_s: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class Unknown:
+class Unknown(msgspec.Struct, frozen=True):
     """A datagram or stream message from a later protocol version. It is counted and otherwise ignored."""
 
     kind: int
@@ -176,8 +170,7 @@ class IncompleteBatch(Packet):
 # --- on streams, after the handshake ------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class StreamPing:
+class StreamPing(msgspec.Struct, frozen=True):
     """A ping over TCP, the fallback for a failing probe."""
 
     number: int
@@ -198,15 +191,13 @@ class TunnelPacket:
     packet: Packet
 
 
-@dataclass(frozen=True, slots=True)
-class Join:
+class Join(msgspec.Struct, frozen=True):
     """A request to join or rejoin. It carries the sender's record, and asks for a UDP reachability check."""
 
     record: Claim
 
 
-@dataclass(frozen=True, slots=True)
-class JoinAnswer:
+class JoinAnswer(msgspec.Struct, frozen=True):
     """The responder's record, and whether the newcomer answered a ping at its advertised address."""
 
     record: Claim
@@ -229,8 +220,7 @@ class SyncBuckets:
     keyring_digest: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class KeyringOffer:
+class KeyringOffer(msgspec.Struct, frozen=True):
     """Key changes that the peer may lack, in merge order."""
 
     changes: tuple[KeyChange, ...]
@@ -263,8 +253,7 @@ class Summary:
     """A 16-byte fingerprint of the entry's content."""
 
 
-@dataclass(frozen=True, slots=True)
-class SyncSummaries:
+class SyncSummaries(msgspec.Struct, frozen=True):
     """One page of the sender's listing for some buckets, from after one position up to another."""
 
     buckets: bytes
@@ -289,8 +278,7 @@ class SyncClaims:
     last: bool
 
 
-@dataclass(frozen=True, slots=True)
-class SyncEnd:
+class SyncEnd(msgspec.Struct, frozen=True):
     """The sync is done; both sides close."""
 
 

@@ -1,6 +1,6 @@
 """The messages of the relay tree, which carries facts to every member (`swim.relay`)."""
 
-from dataclasses import dataclass
+import msgspec
 
 PIECE_SIZE = 1_000
 """A larger fact is sent in pieces of this size, which fit a datagram even on a path with a small MTU."""
@@ -10,8 +10,7 @@ ACK_BITS = 64
 """The number of batches that one ack reports on."""
 
 
-@dataclass(frozen=True, slots=True)
-class FactBatch:
+class FactBatch(msgspec.Struct, frozen=True):
     """Hands the facts in its packet to the members whose ring positions are between `first` and `last`, inclusive."""
 
     number: int
@@ -21,8 +20,7 @@ class FactBatch:
     wants_ack: bool
 
 
-@dataclass(frozen=True, slots=True)
-class FactAck:
+class FactAck(msgspec.Struct, frozen=True):
     """Reports which batches have arrived and have been passed on."""
 
     number: int
@@ -31,8 +29,7 @@ class FactAck:
     """Bit i stands for the batch `number - i`."""
 
 
-@dataclass(frozen=True, slots=True)
-class FactPiece:
+class FactPiece(msgspec.Struct, frozen=True):
     """Part of a large fact. It follows a `FactBatch`."""
 
     id: int
@@ -42,8 +39,7 @@ class FactPiece:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class FactRequest:
+class FactRequest(msgspec.Struct, frozen=True):
     """Asks a member for its own facts above a version, because the sender cannot sync."""
 
     after: int

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, assert_never
 
+import msgspec
+
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import (
@@ -65,8 +67,7 @@ class Segment:
         return self.first + self.count - 1
 
 
-@dataclass(frozen=True, slots=True)
-class SegmentPush:
+class SegmentPush(msgspec.Struct, frozen=True):
     """A verified segment, and how long ago it was signed according to the member that sends it."""
 
     segment: Segment
@@ -75,8 +76,7 @@ class SegmentPush:
     """If set, the receiver relays the segment to the members between itself and this ID on the ring of IDs."""
 
 
-@dataclass(frozen=True, slots=True)
-class SegmentRequest:
+class SegmentRequest(msgspec.Struct, frozen=True):
     """Asks for segments of a run. A receiver that lacks the first of them also responds with its head."""
 
     sender: MemberId
@@ -84,8 +84,7 @@ class SegmentRequest:
     indexes: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class LogHash:
+class LogHash(msgspec.Struct, frozen=True):
     """A hash of how far the sender has read each run. A receiver with another hash responds with its heads."""
 
     hash: int
@@ -106,8 +105,7 @@ class Head(NamedTuple):
     """The age of the segment just below the floor."""
 
 
-@dataclass(frozen=True, slots=True)
-class LogHeads:
+class LogHeads(msgspec.Struct, frozen=True):
     """Some of the sender's heads."""
 
     heads: tuple[Head, ...]

@@ -14,6 +14,8 @@ from hashlib import blake2b
 from sys import intern
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import ClusterId, MemberId
@@ -208,8 +210,7 @@ class Accusation:
     """Whether the accuser knows of no response from the subject's host either. Older releases never set it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Eviction:
+class Eviction(msgspec.Struct, frozen=True):
     """A signed force-leave. Once the subject has failed, it counts as left, or is removed if `prune` is set."""
 
     raw: bytes

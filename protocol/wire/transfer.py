@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any
 
+import msgspec
+
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.wire.field import (
     FIELDS_MAX,
@@ -76,8 +78,7 @@ class Fragment:
     """An address challenge for the ack to echo, or 0."""
 
 
-@dataclass(frozen=True, slots=True)
-class FragmentAck:
+class FragmentAck(msgspec.Struct, frozen=True):
     """The receiver's state of a lane. It is cumulative, so a later ack makes up for a lost one."""
 
     sender_start: int

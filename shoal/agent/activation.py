@@ -10,10 +10,10 @@ import logging
 import os
 from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from ipaddress import ip_address
 from socket import AF_INET, AF_INET6, SO_ACCEPTCONN, SOCK_DGRAM, SOCK_STREAM, SOL_SOCKET, SocketKind, socket
 
+import msgspec
 import trio
 
 from shoal.node.config.config import Config
@@ -30,11 +30,10 @@ TRANSPORTS = {SOCK_STREAM: "TCP", SOCK_DGRAM: "UDP"}
 _log = logging.getLogger("shoal.agent")
 
 
-@dataclass(frozen=True, slots=True)
-class Inherited:
+class Inherited(msgspec.Struct, frozen=True):
     """The inherited sockets, matched to the listeners."""
 
-    endpoints: Mapping[tuple[Address, SocketKind], Endpoint] = field(default_factory=dict)
+    endpoints: Mapping[tuple[Address, SocketKind], Endpoint] = msgspec.field(default_factory=dict)
     """By configured address and socket type. A listener that is missing here binds its address as usual."""
     unused: Sequence[socket] = ()
 

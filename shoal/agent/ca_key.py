@@ -1,15 +1,15 @@
 """Finds out, for a reload, whether this host has gained or lost the CA's key."""
 
 import os
-from dataclasses import dataclass
+
+import msgspec
 
 from shoal.node.config.config import Config
 from shoal.node.tls.authority import KEY_FILE_NAME, Authority, find_key_file, load_issuer, systemd_key_file
 from shoal.protocol.error import InvalidRequest
 
 
-@dataclass(frozen=True, slots=True)
-class KeyChange:
+class KeyChange(msgspec.Struct, frozen=True):
     """The CA to switch to, if any, and what to add to the reload's report."""
 
     authority: Authority | None = None

@@ -10,12 +10,13 @@ therefore share the previous body for a while, or wait, instead of each causing 
 
 import re
 from collections.abc import Callable, Generator, Hashable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 from functools import wraps
 from math import inf
 from typing import Any, Final
 
+import msgspec
 import trio
 
 from shoal.api.consul.catalog.directory import Directory, NodeFilter
@@ -59,8 +60,7 @@ CACHE_HEADERS: Final = (("X-Cache", "HIT"), ("Age", "0"))
 """For `?cached`. Every response comes from local state, which gossip keeps current."""
 
 
-@dataclass(frozen=True, slots=True)
-class NotFound:
+class NotFound(msgspec.Struct, frozen=True):
     """A result that is sent as a 404, with the usual headers."""
 
     message: str = ""
@@ -77,8 +77,7 @@ class Covers(Enum):
     """Never."""
 
 
-@dataclass(frozen=True, slots=True)
-class Listing:
+class Listing(msgspec.Struct, frozen=True):
     """Describes the result of one request."""
 
     watches: tuple[TopicWatch, ...]
@@ -101,8 +100,7 @@ Plan = tuple[Listing, Options]
 """What a handler returns to the `Lister` after it has validated the request."""
 
 
-@dataclass(slots=True)
-class Content:
+class Content(msgspec.Struct):
     """An encoded result. It keeps the last response made from it, because the headers rarely change."""
 
     status: int

@@ -1,8 +1,9 @@
 """Follows member events to notice members that keep going down, or that run where nobody can reach them."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Final
+
+import msgspec
 
 from shoal.api.facade.excuses import excuse_of
 from shoal.node.events.bus import STATUS_CHANGES
@@ -23,8 +24,7 @@ REFUTATIONS_MIN: Final = 3
 DOWN: Final = (Status.SUSPECT, Status.FAILED)
 
 
-@dataclass(slots=True)
-class _History:
+class _History(msgspec.Struct):
     """A member's latest troubles at one address. Times are on the engine's clock, oldest first."""
 
     last: Change

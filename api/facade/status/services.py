@@ -9,9 +9,10 @@ Nothing counts on an ephemeral member that has failed. If it had a service's las
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
+
+import msgspec
 
 from shoal.api.facade.catalog import CatalogNode, CatalogView
 from shoal.api.facade.excuses import Excuse, excuse_of
@@ -34,8 +35,7 @@ from shoal.protocol.ulid import format_ulid
 INSTANCES_PER_STEP: Final = 64
 
 
-@dataclass(slots=True)
-class _Failures:
+class _Failures(msgspec.Struct):
     """The checks of one node that are not passing, as sets of service IDs. `NODE_SCOPE` stands for the node."""
 
     failing: set[str]

@@ -2,9 +2,10 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Literal, Self, get_args
+
+import msgspec
 
 from shoal.api.answers.status import FindingAnswer, StatusAnswer
 from shoal.api.facade.excuses import Excuse
@@ -46,8 +47,7 @@ NO_OFFSET = (0.0, 0.0)
 """The offset of this node's clock from itself."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Responses:
+class _Responses(msgspec.Struct, frozen=True):
     """The outcome of the latest survey for the members that are live now, by ID."""
 
     own: Report

@@ -6,10 +6,10 @@ only small datagrams, so nothing else would reveal a small MTU.
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
+import msgspec
 import trio
 
 from shoal.api.facade.status.report import Report, decode_report
@@ -41,16 +41,15 @@ def cache_time_s(member_count: int) -> float:
     return max(CACHE_S, CACHE_PER_MEMBER_S * member_count)
 
 
-@dataclass(slots=True)
-class Survey:
+class Survey(msgspec.Struct):
     """The outcome of one query, by member ID."""
 
-    asked: dict[str, int] = field(default_factory=dict)
+    asked: dict[str, int] = msgspec.field(default_factory=dict)
     """The incarnation at which each member's process had started. The outcome says nothing about a later process."""
-    reports: dict[str, Report] = field(default_factory=dict)
-    offsets: dict[str, tuple[float, float]] = field(default_factory=dict)
+    reports: dict[str, Report] = msgspec.field(default_factory=dict)
+    offsets: dict[str, tuple[float, float]] = msgspec.field(default_factory=dict)
     """The least and the most seconds by which a member's clock can be ahead of this node's."""
-    outdated: set[str] = field(default_factory=set)
+    outdated: set[str] = msgspec.field(default_factory=set)
     """Members whose version cannot report."""
 
 

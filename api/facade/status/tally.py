@@ -1,8 +1,9 @@
 """The instances of one service in one datacenter, and the verdict that follows from them."""
 
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final, Literal, NamedTuple
+
+import msgspec
 
 from shoal.api.facade.service_health import HealthFilter
 from shoal.protocol.catalog.loss import Loss
@@ -32,8 +33,7 @@ class ServiceKey(NamedTuple):
     datacenter: str
 
 
-@dataclass(slots=True)
-class Tally:
+class Tally(msgspec.Struct):
     """Instances in maintenance count only toward `in_maintenance`. A lost or missing service has a critical one."""
 
     health: HealthFilter = HealthFilter.USABLE
@@ -44,7 +44,7 @@ class Tally:
     in_maintenance: int = 0
     standby: int = 0
     """The critical instances that only lack a role at the moment. Only a service with required tags has any."""
-    failing_on: set[str] = field(default_factory=set)
+    failing_on: set[str] = msgspec.field(default_factory=set)
     """The live nodes on which an instance's own checks are not passing, other than on standby."""
     has_failing_node: bool = False
     """Whether an instance is on a node that has failed, or has a failing check."""

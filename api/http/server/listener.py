@@ -2,7 +2,8 @@
 
 import ssl
 from collections.abc import Callable
-from dataclasses import dataclass, field
+
+import msgspec
 
 from shoal.api.facade.client_memory import ClientMemory
 from shoal.api.http.request import Request
@@ -14,8 +15,7 @@ from shoal.protocol.address import Address, is_loopback
 from shoal.protocol.error import InvalidRequest
 
 
-@dataclass(slots=True)
-class TlsSlot:
+class TlsSlot(msgspec.Struct):
     """How new connections are secured. A reload or a renewal replaces the context; open connections keep theirs."""
 
     context: ssl.SSLContext
@@ -25,8 +25,7 @@ class TlsSlot:
     """Whether other hosts can verify the certificate. While they cannot, only loopback clients are served."""
 
 
-@dataclass(frozen=True, slots=True)
-class ListenConfig:
+class ListenConfig(msgspec.Struct, frozen=True):
     """Where to listen and how."""
 
     address: Address
@@ -41,8 +40,8 @@ class ListenConfig:
     """Whether another listener has the same port number, in which case `::` leaves IPv4 to it."""
     inherited: Endpoint | None = None
     """The sockets that a service manager has opened for `address`."""
-    supervisor: Supervisor = field(default_factory=Supervisor)
-    memory: ClientMemory = field(default_factory=ClientMemory)
+    supervisor: Supervisor = msgspec.field(default_factory=Supervisor)
+    memory: ClientMemory = msgspec.field(default_factory=ClientMemory)
     has_token: Callable[[Request], bool] = lambda _: False
     """Whether a request carries a valid token, which gives its connection precedence under load."""
 

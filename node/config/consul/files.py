@@ -2,9 +2,10 @@
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+import msgspec
 
 from shoal.node.config.consul.keys import BLOCKS, TOP_LEVEL, TRANSLATED
 from shoal.node.config.definition_rules import describe_non_block, find_blocks
@@ -26,15 +27,14 @@ _QUOTED_SCALAR = re.compile(r"true|false|-?[0-9]{1,9}")
 _STRING_OR_TRAILING_COMMA = re.compile(r'("(?:\\.|[^"\\]++)*+"?)|,(?=\s*+[]}])')
 
 
-@dataclass(slots=True)
-class ConsulConfig:
+class ConsulConfig(msgspec.Struct):
     """The merged contents of an agent's files."""
 
-    values: dict[str, Any] = field(default_factory=dict)
+    values: dict[str, Any] = msgspec.field(default_factory=dict)
     """The settings that have a counterpart, by dotted path."""
-    others: list[str] = field(default_factory=list)
+    others: list[str] = msgspec.field(default_factory=list)
     """The paths of the other settings. Their values are dropped, because many are secrets."""
-    definitions: list[tuple[What, Path, dict[str, Any]]] = field(default_factory=list)
+    definitions: list[tuple[What, Path, dict[str, Any]]] = msgspec.field(default_factory=list)
 
 
 def is_hcl(text: str, file: Path) -> bool:

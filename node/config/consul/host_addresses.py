@@ -1,10 +1,10 @@
 """This machine's addresses, with the properties by which go-sockaddr selects and sorts them."""
 
-from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from pathlib import Path
 from socket import AF_INET, AF_INET6
 
+import msgspec
 import psutil
 
 from shoal.node.runtime.stable_address import STABLE, Drawbacks, find_drawbacks
@@ -14,8 +14,7 @@ _ANY = "00000000"
 _DOCUMENTATION = tuple(map(ip_network, ("192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24", "2001:db8::/32")))
 
 
-@dataclass(frozen=True, slots=True)
-class HostAddress:
+class HostAddress(msgspec.Struct, frozen=True):
     """One address of an interface."""
 
     interface: str

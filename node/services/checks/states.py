@@ -13,9 +13,9 @@ results were current, so the write rate does not grow with the number of checks.
 
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from math import inf
 
+import msgspec
 import trio
 
 from shoal.node.runtime.host import wall_time
@@ -34,11 +34,10 @@ WAIT_S_MAX = 1.0
 _log = logging.getLogger("shoal.check")
 
 
-@dataclass(slots=True)
-class _Write:
+class _Write(msgspec.Struct):
     """The result of writing one batch."""
 
-    done: trio.Event = field(default_factory=trio.Event)
+    done: trio.Event = msgspec.field(default_factory=trio.Event)
     failure: str = ""
 
 

@@ -28,7 +28,7 @@ small pings are all late is the last, and a member that is accused or has just r
 in time.
 """
 
-from dataclasses import dataclass
+import msgspec
 
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.context import Context
@@ -66,8 +66,7 @@ RECHECK_S = 10.0
 """Minimum time between two tests of whether a faulty path has recovered."""
 
 
-@dataclass(slots=True, eq=False)
-class _Check:
+class _Check(msgspec.Struct, eq=False):
     """The state of one check."""
 
     id: MemberId

@@ -22,11 +22,12 @@ Differences from Serf:
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import reduce
 from math import hypot, isfinite
 from operator import add, sub
 from random import Random
+
+import msgspec
 
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.swim.members.peer_times import PeerTimes
@@ -67,8 +68,7 @@ PUBLISH_SHARE = 0.25
 """The same, as a fraction of the mean round-trip time. With 10 % jitter, a coordinate rarely drifts this far."""
 
 
-@dataclass(frozen=True, slots=True)
-class Coordinate:
+class Coordinate(msgspec.Struct, frozen=True):
     """A point with its height and error. Values are in seconds, except `error`, which is relative."""
 
     vec: tuple[float, ...] = (0.0,) * DIMENSIONS

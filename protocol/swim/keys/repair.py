@@ -12,8 +12,9 @@ repeated with backoff until the member lacks nothing. Once all members agree, no
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from math import inf
+
+import msgspec
 
 from shoal.protocol.bounded import back_off
 from shoal.protocol.swim.context import Context
@@ -28,8 +29,7 @@ BACKOFF_LONGEST_S = 16.0
 """A member may reject a change for a while, for example until it has known the issuer for a minute."""
 
 
-@dataclass(slots=True)
-class _Check:
+class _Check(msgspec.Struct):
     """The progress of checking one member."""
 
     newest_key_id: bytes

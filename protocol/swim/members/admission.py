@@ -13,7 +13,8 @@ must converge on one list:
 
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass
+
+import msgspec
 
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.refusal import Refusal
@@ -30,8 +31,7 @@ RECENT_MAX = 64
 """Newcomers remembered as possible rivals."""
 
 
-@dataclass(frozen=True, slots=True)
-class Terms:
+class Terms(msgspec.Struct, frozen=True):
     """The license terms that the engine enforces. If `seats` is None, only `members_max` applies."""
 
     license_id: str = ""

@@ -17,12 +17,13 @@ the copy.
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from hashlib import blake2b
 from heapq import heappop, heappush
 from itertools import chain, islice
 from math import inf
+
+import msgspec
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.members.fact_digest import FactDigest, index_by_id
@@ -68,12 +69,11 @@ class FactOutcome(Enum):
     """The fact does not fit in its owner's quota or share."""
 
 
-@dataclass(slots=True)
-class _Owned:
-    facts: dict[bytes, Fact] = field(default_factory=dict)
+class _Owned(msgspec.Struct):
+    facts: dict[bytes, Fact] = msgspec.field(default_factory=dict)
     """By key, including the watermark."""
     size: int = 0
-    digest: FactDigest = field(default_factory=FactDigest)
+    digest: FactDigest = msgspec.field(default_factory=FactDigest)
     restart_version: int = -1
     """Facts up to this version are from a process that this node has seen replaced."""
     purged_version: int = -1

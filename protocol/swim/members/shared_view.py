@@ -5,8 +5,9 @@ the start and cause no events or broadcasts. The view is immutable: each node st
 """
 
 from collections.abc import Callable, Mapping, MutableMapping
-from dataclasses import dataclass
 from typing import Any
+
+import msgspec
 
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact
@@ -19,8 +20,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class SharedView:
+class SharedView(msgspec.Struct, frozen=True, eq=False):
     """A set of records, with the indexes that an engine would derive from them."""
 
     ids: tuple[MemberId, ...]

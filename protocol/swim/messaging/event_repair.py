@@ -8,8 +8,9 @@ segment responds with its head, which counts as a denial. A gap is given up, and
 * it has been denied for `GIVE_UP_S`, which outlasts a short partition from its only holder.
 """
 
-from dataclasses import dataclass, field
 from itertools import islice
+
+import msgspec
 
 from shoal.protocol.bounded import back_off
 from shoal.protocol.budget import Budget
@@ -43,8 +44,7 @@ SERVED_BURST = 256
 """The rate limit on segments sent in response to requests, from all peers together."""
 
 
-@dataclass(slots=True)
-class Gap:
+class Gap(msgspec.Struct):
     """The search for the first missing segment of a run."""
 
     index: int
@@ -56,7 +56,7 @@ class Gap:
     requests: int = 0
     """Like `attempts`, but never reset by a head."""
     denials: int = 0
-    deniers: set[MemberId] = field(default_factory=set)
+    deniers: set[MemberId] = msgspec.field(default_factory=set)
     floor: Floor | None = None
     """The lowest floor above the gap that a peer has reported."""
 

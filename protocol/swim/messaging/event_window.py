@@ -10,8 +10,9 @@ can no longer verify them, but still learns that it lost them.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from hashlib import blake2b
+
+import msgspec
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.messaging.event_reader import HEADS_KEPT_S, EventReader, events_of
@@ -45,13 +46,12 @@ def may_be_full(head: Head) -> bool:
     return Usage(count, count * SEGMENT_SIZE_MAX).share > 1
 
 
-@dataclass(slots=True)
-class Usage:
+class Usage(msgspec.Struct):
     """The storage used by one sender, or by all senders."""
 
     count: int = 0
     size: int = 0
-    logs: dict[int, RunLog] = field(default_factory=dict)
+    logs: dict[int, RunLog] = msgspec.field(default_factory=dict)
     """The sender's runs that have segments."""
 
     @property

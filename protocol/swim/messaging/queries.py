@@ -12,8 +12,9 @@ only if a live member is slow or unreachable.
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
 from functools import partial
+
+import msgspec
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.messaging.transfer_sender import Done, Transfer, TransferSender, unreachable
@@ -35,16 +36,15 @@ Submit = Callable[[float, MemberId, Lane, bytes, float, Done], Transfer | None]
 """Like `TransferSender.enqueue`, but also accepts this node's own ID."""
 
 
-@dataclass(slots=True)
-class _Asked:
+class _Asked(msgspec.Struct):
     id: int
     deadline: float
     waiting: dict[MemberId, int | None]
     """The members that have not finished, with the start ID of the addressed process."""
-    transfers: dict[MemberId, Transfer] = field(default_factory=dict)
-    acked: set[MemberId] = field(default_factory=set)
-    declined: list[MemberId] = field(default_factory=list)
-    errors: dict[MemberId, DeliveryError] = field(default_factory=dict)
+    transfers: dict[MemberId, Transfer] = msgspec.field(default_factory=dict)
+    acked: set[MemberId] = msgspec.field(default_factory=set)
+    declined: list[MemberId] = msgspec.field(default_factory=list)
+    errors: dict[MemberId, DeliveryError] = msgspec.field(default_factory=dict)
 
 
 class Queries:

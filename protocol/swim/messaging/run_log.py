@@ -7,8 +7,9 @@
 Times are on this node's clock. They are derived from the ages that other members report.
 """
 
-from dataclasses import dataclass, field
 from typing import NamedTuple
+
+import msgspec
 
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.segment import AGE_MS_MAX, Head, Segment
@@ -40,13 +41,12 @@ class Floor(NamedTuple):
     """When the segment just below it was signed, at the latest."""
 
 
-@dataclass(slots=True, eq=False)
-class RunLog:
+class RunLog(msgspec.Struct, eq=False):
     """The segments of one run, and this node's position in it."""
 
     sender: MemberId
     run: int
-    floor: Floor = Floor(0, 0, LONG_AGO)  # noqa: RUF009  # immutable
+    floor: Floor = Floor(0, 0, LONG_AGO)  # immutable
     end: int = 0
     """The index of the first segment that has not been read."""
     number: int = 0
@@ -54,7 +54,7 @@ class RunLog:
     known_end: int = 0
     """How many segments are known to exist."""
     newest_at: float = LONG_AGO
-    segments: dict[int, Stored] = field(default_factory=dict)
+    segments: dict[int, Stored] = msgspec.field(default_factory=dict)
     mark: int = 0
     """Its share of the log's hash."""
 

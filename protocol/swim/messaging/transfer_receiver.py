@@ -6,7 +6,8 @@ fragment names the process that it is meant for.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+
+import msgspec
 
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.swim.context import Context
@@ -32,8 +33,7 @@ Deliver = Callable[[float, MemberId, Lane, bytes, float], DeliveryError | None]
 """Given the time and a transfer's sender, lane, body and deadline, returns the outcome to report."""
 
 
-@dataclass(slots=True)
-class _Partial:
+class _Partial(msgspec.Struct):
     body: bytearray
     deadline: float
     blocks: int = 0
@@ -43,12 +43,11 @@ class _Partial:
         return self.blocks == (1 << block_count(len(self.body))) - 1
 
 
-@dataclass(slots=True, eq=False)
-class _Channel:
+class _Channel(msgspec.Struct, eq=False):
     start: int
     floor: int
     outcomes: bytes = b""
-    partials: dict[int, _Partial] = field(default_factory=dict)
+    partials: dict[int, _Partial] = msgspec.field(default_factory=dict)
 
     @property
     def next_number(self) -> int:

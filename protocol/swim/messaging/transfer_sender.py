@@ -9,8 +9,9 @@ and a query to 1,000 members is spread over a quarter of a second.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from math import ceil, inf
+
+import msgspec
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
@@ -68,8 +69,7 @@ Done = Callable[[float, DeliveryError | None], None]
 """Called once with the time and the outcome of a transfer, unless it is canceled."""
 
 
-@dataclass(slots=True, eq=False)
-class Transfer:
+class Transfer(msgspec.Struct, eq=False):
     """One body on its way to one member."""
 
     channel: "_Channel"
@@ -83,23 +83,21 @@ class Transfer:
     """A bit mask of the blocks that are neither acknowledged nor presumed lost."""
 
 
-@dataclass(slots=True, eq=False)
-class _Flight:
+class _Flight(msgspec.Struct, eq=False):
     transfer: Transfer
     blocks: int
     sent_at: float
 
 
-@dataclass(slots=True, eq=False)
-class _Channel:
+class _Channel(msgspec.Struct, eq=False):
     id: int
     to: MemberId
     start: int
     lane: Lane
     next_number: int
-    transfers: dict[int, Transfer] = field(default_factory=dict)
+    transfers: dict[int, Transfer] = msgspec.field(default_factory=dict)
     size: int = 0
-    flights: list[_Flight] = field(default_factory=list)
+    flights: list[_Flight] = msgspec.field(default_factory=list)
     """The unacknowledged fragments, oldest first."""
     window: int = FLIGHTS_MIN
     timeouts: int = 0

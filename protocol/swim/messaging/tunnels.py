@@ -11,8 +11,9 @@ Probes and gossip never use a tunnel, so the failure detector keeps testing the 
 """
 
 from collections import deque
-from dataclasses import dataclass, field
 from math import inf
+
+import msgspec
 
 from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
@@ -46,8 +47,7 @@ DIALS_BURST = 2
 _Carried = SegmentMessage | Fragment | FragmentAck | RelayMessage | Unknown
 
 
-@dataclass(slots=True, eq=False)
-class _Tunnel:
+class _Tunnel(msgspec.Struct, eq=False):
     stream: int
     peer: MemberId
     start: int | None
@@ -58,7 +58,7 @@ class _Tunnel:
     is_open: bool = False
     unanswered_since: float = inf
     """The time of the first packet that was sent after the last one arrived."""
-    queue: deque[Packet] = field(default_factory=lambda: deque(maxlen=QUEUED_MAX))
+    queue: deque[Packet] = msgspec.field(default_factory=lambda: deque(maxlen=QUEUED_MAX))
 
 
 class Tunnels:

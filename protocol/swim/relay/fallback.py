@@ -15,8 +15,9 @@ and that its new process may not know of. They are sent back with the request, s
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from operator import attrgetter
+
+import msgspec
 
 from shoal.protocol.budget import Budget
 from shoal.protocol.swim.context import Context
@@ -55,8 +56,7 @@ LEFTOVERS_MAX = 64
 """Facts of an earlier process that are returned to their owner per request."""
 
 
-@dataclass(slots=True)
-class _Gap:
+class _Gap(msgspec.Struct):
     opened_at: float
     changed_at: float
     """When a fact of the owner last arrived."""

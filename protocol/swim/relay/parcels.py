@@ -2,9 +2,10 @@
 
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from math import ceil
 from typing import NamedTuple
+
+import msgspec
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
@@ -28,13 +29,12 @@ class Parcel(NamedTuple):
     size: int
 
 
-@dataclass(slots=True)
-class Load:
+class Load(msgspec.Struct):
     """The contents of one datagram."""
 
-    parcels: list[Parcel] = field(default_factory=list)
-    claims: list[Claim] = field(default_factory=list)
-    pieces: list[FactPiece] = field(default_factory=list)
+    parcels: list[Parcel] = msgspec.field(default_factory=list)
+    claims: list[Claim] = msgspec.field(default_factory=list)
+    pieces: list[FactPiece] = msgspec.field(default_factory=list)
 
 
 def to_parcels(facts: Iterable[Fact], whole_size_max: int = PIECE_SIZE) -> list[Parcel]:

@@ -1,6 +1,6 @@
 """Which batches this node has received from each member."""
 
-from dataclasses import dataclass
+import msgspec
 
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.ulid import MemberId
@@ -12,8 +12,7 @@ _RECENT = 0b1111
 """A missing batch is reported after each of the next three, because an ack can get lost too."""
 
 
-@dataclass(slots=True)
-class _Receipt:
+class _Receipt(msgspec.Struct):
     number: int
     """The highest batch number received."""
     received: int = 0

@@ -1,7 +1,8 @@
 """Decides whether to accept a peer, once the handshake has authenticated it."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+import msgspec
 
 from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
@@ -28,8 +29,7 @@ INTRODUCTIONS_BURST = 2
 because a recorded introduction can be replayed forever."""
 
 
-@dataclass(frozen=True, slots=True)
-class Candidate:
+class Candidate(msgspec.Struct, frozen=True):
     """An authenticated peer, as described by its hello."""
 
     id: MemberId

@@ -1,9 +1,10 @@
 """Why a node starts a sync, and the policy that follows from each reason."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
+
+import msgspec
 
 
 class SyncReason(Enum):
@@ -39,8 +40,7 @@ class Pool(Enum):
     OLDER_RELEASES = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class Policy:
+class Policy(msgspec.Struct, frozen=True):
     """How a request is scheduled. A pool never runs two syncs with the same peer."""
 
     pool: Pool

@@ -1,7 +1,8 @@
 """The state of one stream: its purpose, its peer and the message it expects next."""
 
-from dataclasses import dataclass
 from enum import Enum, auto
+
+import msgspec
 
 from shoal.protocol.address import Address
 from shoal.protocol.purpose import Purpose
@@ -28,8 +29,7 @@ class Expecting(Enum):
     """The next message of a sync."""
 
 
-@dataclass(slots=True)
-class StreamState:
+class StreamState(msgspec.Struct):
     """One stream that is being dialed or has completed its handshake."""
 
     purpose: Purpose

@@ -2,8 +2,9 @@
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from enum import Enum
+
+import msgspec
 
 from shoal.protocol.ulid import MemberId
 
@@ -58,13 +59,12 @@ AdmitMessage = Callable[[MemberId, int], DeliveryError | None]
 """Given a message's sender and size, returns `NO_READER`, `RECEIVER_FULL`, or None to accept it."""
 
 
-@dataclass(slots=True)
-class UnicastCounters:
+class UnicastCounters(msgspec.Struct):
     """Totals since the engine started, exported as metrics."""
 
     messages_sent: int = 0
     """Messages that their receiver acknowledged."""
-    messages_failed: Counter[str] = field(default_factory=Counter)
+    messages_failed: Counter[str] = msgspec.field(default_factory=Counter)
     """Messages that ended with an error, by the error's value."""
     messages_received: int = 0
     messages_rejected: int = 0
@@ -74,24 +74,21 @@ class UnicastCounters:
     queries_received: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class MessageReceived:
+class MessageReceived(msgspec.Struct, frozen=True):
     """Hand a direct message to its readers. The sender has been told that it was delivered."""
 
     sender: MemberId
     payload: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class MessageEnded:
+class MessageEnded(msgspec.Struct, frozen=True):
     """A message from `Engine.send_message` was acknowledged, or has failed with `error`."""
 
     id: int
     error: DeliveryError | None
 
 
-@dataclass(frozen=True, slots=True)
-class QueryReceived:
+class QueryReceived(msgspec.Struct, frozen=True):
     """Hand a query to its responders, and call `Engine.respond` before `deadline` on the engine's clock."""
 
     asker: MemberId
@@ -102,16 +99,14 @@ class QueryReceived:
     deadline: float
 
 
-@dataclass(frozen=True, slots=True)
-class QueryAcked:
+class QueryAcked(msgspec.Struct, frozen=True):
     """A member has received this node's query. This always precedes the member's response."""
 
     id: int
     member: MemberId
 
 
-@dataclass(frozen=True, slots=True)
-class QueryResponded:
+class QueryResponded(msgspec.Struct, frozen=True):
     """A member has responded to this node's query."""
 
     id: int
@@ -119,8 +114,7 @@ class QueryResponded:
     payload: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class QueryEnded:
+class QueryEnded(msgspec.Struct, frozen=True):
     """The last effect of a query. Every addressed member has responded, or is in `declined` or `unfinished`."""
 
     id: int

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+import msgspec
+
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.user_event import NO_FILTER, EventFilter
 
@@ -39,8 +41,7 @@ class Cursor:
     """This node's Lamport time, so that it does not go backward after a restart."""
 
 
-@dataclass(frozen=True, slots=True)
-class EventsDelivered:
+class EventsDelivered(msgspec.Struct, frozen=True):
     """Store the cursor, then hand the events to readers. They are consecutive events of one run.
 
     `events` is empty if the cursor only moved past events that were fired before this node joined.
@@ -60,8 +61,7 @@ class EventsLost:
     cursor: Cursor
 
 
-@dataclass(frozen=True, slots=True)
-class CursorDropped:
+class CursorDropped(msgspec.Struct, frozen=True):
     """Delete a stored cursor. Its run ended so long ago that no member offers its events."""
 
     sender: MemberId

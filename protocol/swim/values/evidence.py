@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import Enum
 
+import msgspec
+
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
@@ -57,8 +59,7 @@ class PathResult(Enum):
     """The dial says nothing about the host, for example because it never left this node."""
 
 
-@dataclass(frozen=True, slots=True)
-class PathTried:
+class PathTried(msgspec.Struct, frozen=True):
     """One path that a probe used, with its outcome."""
 
     kind: PathKind

@@ -11,9 +11,10 @@ the node's user events, calls `finish_webhooks`, and cancels the tasks, which sa
 import logging
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, TypeAlias
 
+import msgspec
 import trio
 
 from shoal.agent.handlers.event import HandlerEvent
@@ -41,15 +42,14 @@ FINISH_S = 2.0
 _log = logging.getLogger("shoal.handler")
 
 
-@dataclass(slots=True)
-class _Handler:
+class _Handler(msgspec.Struct):
     """A sink, and the state of the tasks that serve it."""
 
     spec: HandlerSpec
     sink: Sink
     responder: Responder | None = None
-    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
-    ended: trio.Event = field(default_factory=trio.Event)
+    scope: trio.CancelScope = msgspec.field(default_factory=trio.CancelScope)
+    ended: trio.Event = msgspec.field(default_factory=trio.Event)
 
 
 class Dispatcher:

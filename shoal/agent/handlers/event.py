@@ -3,13 +3,14 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+import msgspec
+
 from shoal.api.facade.members import MemberView
 from shoal.node.events.event import CheckChange, ServiceChange
 from shoal.node.messaging.responding import PendingQuery
 
 
-@dataclass(frozen=True, slots=True)
-class Origin:
+class Origin(msgspec.Struct, frozen=True):
     """The node that runs a handler."""
 
     name: str
@@ -51,8 +52,7 @@ class HandlerEvent:
         return (self.name,)
 
 
-@dataclass(frozen=True, slots=True)
-class Trial:
+class Trial(msgspec.Struct, frozen=True):
     """The outcome of one run or delivery attempt."""
 
     ok: bool

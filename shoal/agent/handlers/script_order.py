@@ -4,15 +4,14 @@ Each script still has its own queue. Runs enter that queue and this order togeth
 """
 
 from collections import deque
-from dataclasses import dataclass
 
+import msgspec
 import trio
 
 from shoal.agent.handlers.event import HandlerEvent
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Run:
+class Run(msgspec.Struct, frozen=True, eq=False):
     """A queued run of a script."""
 
     event: HandlerEvent

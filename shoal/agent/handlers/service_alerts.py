@@ -4,10 +4,10 @@ Nothing is stored. After a restart, an outage is found again before its alert ex
 """
 
 import time
-from dataclasses import dataclass
 from math import inf
 from typing import Final
 
+import msgspec
 import trio
 
 from shoal.api.facade import Facade
@@ -26,8 +26,7 @@ WHOLE_DATACENTER: Final = ""
 """In a key, stands for the datacenter itself. No service has that name."""
 
 
-@dataclass(slots=True)
-class Outage:
+class Outage(msgspec.Struct):
     """A service that is or was down in one datacenter."""
 
     due_at: float

@@ -1,8 +1,7 @@
 """The checkers of events, queries and direct messages, each with an engine that breaks its law."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.messaging.event_log import EventLog
