@@ -11,7 +11,7 @@ from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.keepalive import enable_keepalive
 
 CONNECTIONS_MAX: Final = 256
-"""A further connection takes the slot of the oldest that has not logged in. If all have, it is closed at once."""
+"""A further connection takes the slot of one that has not logged in, or else is closed at once."""
 
 _log: Final = logging.getLogger("shoal.rpc")
 
@@ -41,10 +41,13 @@ async def serve(shared: Shared, listening: Endpoint, task_status: trio.TaskStatu
 
 
 def _close_oldest_login(shared: Shared) -> bool:
-    """Close the connection that has been logging in for longest. Return whether there was one."""
-    oldest = next(iter(shared.logging_in), None)
-    if oldest is None:
+    """Close the connection that has been logging in for longest, and return whether one was closed.
+
+    A single one is left alone: the other slots are then in proper use, and it is probably about to join them.
+    """
+    if len(shared.logging_in) <= 1:
         return False
+    oldest = next(iter(shared.logging_in))
     del shared.logging_in[oldest]
     oldest.close()
     return True
