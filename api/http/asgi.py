@@ -10,7 +10,7 @@ gets its error at once, and its body is discarded afterward.
 
 from contextlib import ExitStack
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 import quart
 from quart.typing import ResponseTypes
@@ -25,9 +25,6 @@ from shoal.api.http.responses import Problem, encode_headers
 from shoal.api.http.upload import announces_body, discard_body, receive_body
 from shoal.api.http.validation import routed_path
 from shoal.node.runtime.scheduler import cancel_when
-
-if TYPE_CHECKING:
-    from shoal.api.http.quart_app import HttpApp
 
 BODY_COPIES: Final = 2
 """The memory claimed per byte of a body. A growing buffer leaves gaps in the heap, and a complete one is decoded."""
@@ -82,10 +79,18 @@ class QuartRequest(TrioRequest):
             pass
 
 
+class _App(Protocol):
+    """What an exchange needs from `quart_app.HttpApp`."""
+
+    def admit_body(self, request: QuartRequest) -> bool: ...
+
+    async def handle_request(self, request: QuartRequest) -> ResponseTypes: ...
+
+
 class HttpExchange:
     """Serves one ASGI `http` scope."""
 
-    def __init__(self, app: "HttpApp", scope: Any) -> None:
+    def __init__(self, app: _App, scope: Any) -> None:
         self._app = app
         self._scope = scope
 
