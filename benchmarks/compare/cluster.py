@@ -119,22 +119,20 @@ class ProductCluster:
         """Wait for those of these nodes that serve HTTP. Raises ClusterBroke if one never becomes ready.
 
         Returns:
-            A line that names the node with the longest time from listening to ready, or "" if none serves HTTP.
+            A line that names the last node to become ready, and the time waited. It is empty if none serves HTTP.
         """
         waiting = list(filter(self.has_http, names))
-        deadline = time.monotonic() + LISTEN_MAX_S
-        waited_s: dict[str, float] = {}
+        began = time.monotonic()
         while waiting:
-            for name in filter(self._is_ready, waiting):
-                waited_s[name] = time.monotonic() - self.listening_at[name]
-            waiting = [name for name in waiting if name not in waited_s]
-            if waiting and time.monotonic() > deadline:
-                raise ClusterBroke(f"{', '.join(waiting)} did not become ready within {LISTEN_MAX_S:g} s")
-            self.log_reader.read_for(READY_POLL_S if waiting else 0)
-        if not waited_s:
-            return ""
-        slowest = max(waited_s, key=waited_s.__getitem__)
-        return f"the slowest agent, {slowest}, was seen ready {waited_s[slowest]:.1f} s after it began listening"
+            unready = [name for name in waiting if not self._is_ready(name)]
+            waited_s = time.monotonic() - began
+            if not unready:
+                return f"the slowest agent, {waiting[-1]}, was ready after a wait of {waited_s:.1f} s"
+            if waited_s > LISTEN_MAX_S:
+                raise ClusterBroke(f"{', '.join(unready)} did not become ready within {LISTEN_MAX_S:g} s")
+            waiting = unready
+            self.log_reader.read_for(READY_POLL_S)
+        return ""
 
     def _is_ready(self, name: str) -> bool:
         client = Client(self.http_url(name), timeout=READY_REQUEST_S)

@@ -1,6 +1,5 @@
 """Waiting for a cluster's agents to become ready."""
 
-import time
 from contextlib import closing
 from types import SimpleNamespace
 
@@ -12,12 +11,11 @@ from shoal.benchmarks.compare.log_reader import ClusterBroke
 
 @pytest.fixture
 def cluster(tmp_path, monkeypatch):
-    """Three listening nodes without processes. The third has no HTTP listener."""
+    """Three nodes without processes. The third has no HTTP listener."""
     monkeypatch.setattr(cluster_module, "READY_POLL_S", 0)
     product = SimpleNamespace(parse=None, has_http=lambda number: number < 3)
     network = SimpleNamespace(ports=lambda _: (0, 0), host=lambda _: "127.0.0.1")
     with closing(cluster_module.ProductCluster(product, 3, tmp_path, network, b"")) as cluster:
-        cluster.listening_at = dict.fromkeys(cluster.names, time.monotonic())
         yield cluster
 
 
