@@ -42,7 +42,7 @@ def command(
 ) -> int:
     """Restart each agent in turn with its sockets held, and count the lookups that fail on its host.
 
-    The lookups are `getent hosts` and reads of Consul's HTTP API. This needs root, and takes about two minutes.
+    The lookups are `getent hosts` and reads of Consul's HTTP API. This needs root, and an idle machine.
     """
     if reason := why_not_measurable(release, has_slow_host=slow_millicores is not None):
         raise click.ClickException(f"cannot measure restarts: {reason}")
@@ -78,7 +78,8 @@ def why_not_measurable(release: str | None = None, *, has_slow_host: bool = Fals
 
 
 def summarize(product: str, restarts: Sequence[Restart]) -> Iterator[Figure]:
-    """Yield the time per restart, and the totals of each kind of lookup over all hosts."""
+    """Yield the times per restart, and the totals of each kind of lookup over all hosts."""
+    yield figure(f"{product}: launch", "s", [restart.launch_s for restart in restarts])
     yield figure(f"{product}: restart", "s", [restart.duration_s for restart in restarts])
     for kind in restarts[0].outcomes:
         outcomes = [one for restart in restarts for one in restart.outcomes[kind]]

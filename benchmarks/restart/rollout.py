@@ -59,6 +59,8 @@ class Restart:
 
     stopped_at: float
     """The monotonic time of the stop signal."""
+    launch_s: float
+    """From the stop signal until the new process listened. Until then, only the held sockets keep lookups waiting."""
     duration_s: float
     """From the stop signal until the agent was ready and served a whole service."""
     outcomes: Mapping[str, Sequence[Outcome]]
@@ -158,10 +160,11 @@ def _restart(
         if limit is not None and plan.slow_millicores:
             limited.enter_context(limit.applied(process.pid, plan.slow_millicores))
         process.wait_listening()
+        launch_s = time.monotonic() - stopped_at
         wait_until(f"{process.name} serves the catalog", has_returned, VISIBLE_MAX_S, poll_max_s=READY_POLL_MAX_S)
         duration_s = time.monotonic() - stopped_at
         time.sleep(MARGIN_S)
-    return Restart(stopped_at, duration_s, outcomes)
+    return Restart(stopped_at, launch_s, duration_s, outcomes)
 
 
 def _is_ready(process: AgentProcess) -> bool:
@@ -175,7 +178,7 @@ def _http_port(process: AgentProcess) -> int:
 
 def describe(restart: Restart) -> str:
     """Return a line that says how many lookups failed, why, and when, in seconds since the stop signal."""
-    parts = [f"returned after {restart.duration_s:.1f} s"]
+    parts = [f"listened after {restart.launch_s:.1f} s, and returned after {restart.duration_s:.1f} s"]
     for kind, outcomes in restart.outcomes.items():
         failed = [one for one in outcomes if one.failure]
         longest_s = max(one.wait_s for one in outcomes)

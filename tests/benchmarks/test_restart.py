@@ -48,8 +48,8 @@ def test_waiting_lookup_delays_no_other_and_is_counted():
 
 
 def test_failure_on_one_host_misses_the_target():
-    good = Restart(0, 1, {"getent": [Outcome(0, 4, "")]})
-    bad = Restart(0, 1, {"getent": [Outcome(0, 1, ""), Outcome(0, 2, "exit status 2")]})
+    good = Restart(0, 1, 2, {"getent": [Outcome(0, 4, "")]})
+    bad = Restart(0, 1, 2, {"getent": [Outcome(0, 1, ""), Outcome(0, 2, "exit status 2")]})
     figures = {one.name: one for one in summarize("shoal", [good, bad, good])}
     assert [figures[f"shoal: getent {key}"].median for key in ("lookups", "failed", "longest wait")] == [4, 1, 4]
     assert figures["shoal: getent failed"].is_met is False
