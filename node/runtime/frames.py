@@ -4,12 +4,13 @@ Canceling nested nurseries raises exception groups that refer to each other. The
 of every canceled function alive until a full collection. The collector counts objects and not bytes, so hundreds of
 large buffers can pile up before then.
 
-The frames of other exceptions are left alone. Such an exception may have been caught by another task and handed over,
-as the scheduler does with the error of a job. Its traceback then includes a frame of that task, and clearing a
-suspended frame closes its coroutine, which crashes Trio.
+A traceback can also include frames that are only suspended, because the context of a cancellation is whatever the
+canceling task was handling. Before Python 3.13, clearing such a frame closes its coroutine, which crashes Trio.
 """
 
-import traceback
+import gc
+from contextlib import suppress
+from traceback import walk_tb
 from types import TracebackType
 
 import trio
@@ -30,7 +31,15 @@ class ClearedFrames:
                 continue
             seen.add(id(error))
             if isinstance(error, trio.Cancelled | BaseExceptionGroup):
-                traceback.clear_frames(error.__traceback__)
+                _clear_finished(error.__traceback__)
             pending.append(error.__context__)
             if isinstance(error, BaseExceptionGroup):
                 pending.extend(error.exceptions)
+
+
+def _clear_finished(traceback: TracebackType | None) -> None:
+    """CPython's collector tracks a frame object only once its function has ended and the object owns the variables."""
+    for frame, _ in walk_tb(traceback):
+        if gc.is_tracked(frame):
+            with suppress(RuntimeError):  # later versions refuse to clear a frame that is still in use
+                frame.clear()
