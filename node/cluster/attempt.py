@@ -1,13 +1,14 @@
 """The result of a join."""
 
-import msgspec
+from dataclasses import dataclass
 
 from shoal.node.deprecation import warn_deprecated
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.ulid import MemberId
 
 
-class Attempt(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Attempt:
     """The result of trying to join through one address or name. If it failed, `reason` says why."""
 
     peer: MemberId | None = None

@@ -14,8 +14,6 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, TypedDict, Unpack
 
-import msgspec
-
 from shoal.node.config.parse import ConfigError, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
 from shoal.node.config.secret_text import guard_path
@@ -72,7 +70,8 @@ def default_data_dir(environ: Mapping[str, str]) -> Path:
         raise ConfigError("there is no home directory for the node's state: set --data-dir") from None
 
 
-class SkippedFile(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class SkippedFile:
     """A file in a configuration directory that failed to load, and may belong to another program."""
 
     path: Path

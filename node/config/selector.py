@@ -1,6 +1,6 @@
 """Serf's event filter syntax, as in `member-join,user:deploy`, extended with Shoal's own events."""
 
-import msgspec
+from dataclasses import dataclass
 
 from shoal.node.config.suggestion import describe_unknown
 
@@ -13,7 +13,8 @@ _GROUPS = {"*": (*SERF_MEMBER_KINDS, "user", "query"), "service": SERVICE_KINDS,
 """`*` stands only for the events that Serf has, so that a script written for Serf sees no others."""
 
 
-class Item(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Item:
     """One entry of a filter. An empty name matches every name."""
 
     kind: str
@@ -27,7 +28,8 @@ class Item(msgspec.Struct, frozen=True):
         return kind in _GROUPS.get(self.kind, (self.kind,))
 
 
-class Selector(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Selector:
     """A parsed filter."""
 
     items: tuple[Item, ...]

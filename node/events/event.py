@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum
 from typing import ClassVar
 
-import msgspec
-
 from shoal.node.arguments import (
     as_texts,
 )
@@ -151,7 +149,8 @@ class Event:
     change: AnyChange
 
 
-class ChangeBatch(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class ChangeBatch:
     """Consecutive events, oldest first."""
 
     entries: tuple[Event, ...]

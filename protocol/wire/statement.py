@@ -14,8 +14,6 @@ from hashlib import blake2b
 from sys import intern
 from typing import Any, Final, NamedTuple
 
-import msgspec
-
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import ClusterId, MemberId
@@ -210,7 +208,8 @@ class Accusation:
     """Whether the accuser knows of no response from the subject's host either. Older releases never set it."""
 
 
-class Eviction(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Eviction:
     """A signed force-leave. Once the subject has failed, it counts as left, or is removed if `prune` is set."""
 
     raw: bytes

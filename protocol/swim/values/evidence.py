@@ -3,8 +3,6 @@
 from dataclasses import dataclass
 from enum import Enum
 
-import msgspec
-
 from shoal.protocol.status import Status
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
@@ -59,7 +57,8 @@ class PathResult(Enum):
     """The dial says nothing about the host, for example because it never left this node."""
 
 
-class PathTried(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class PathTried:
     """One path that a probe used, with its outcome."""
 
     kind: PathKind
