@@ -1,12 +1,11 @@
 """The values that go into the journal and come out of it."""
 
 from collections.abc import Collection
+from dataclasses import dataclass
 from itertools import compress
 from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, get_type_hints
-
-import msgspec
 
 FIELD_SIZE_MAX = 256
 """Longer text is truncated to this many bytes, so that an entry fits in a database page."""
@@ -102,14 +101,16 @@ class Crash(NamedTuple):
     """When the next run began, once it has."""
 
 
-class Retention(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Retention:
     """The limits of the journal."""
 
     age_s: float
     size: int
 
 
-class Search(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Search:
     """A request for one page."""
 
     kinds: Collection[str]
@@ -120,7 +121,8 @@ class Search(msgspec.Struct, frozen=True):
     cursor: int | None = None
 
 
-class Page(msgspec.Struct, frozen=True):
+@dataclass(frozen=True, slots=True)
+class Page:
     """Entries, newest first."""
 
     entries: list[dict[str, Any]]

@@ -10,8 +10,8 @@ without knowing about manifests (`protocol.catalog.manifest`).
 
 from collections import OrderedDict
 from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
 
-import msgspec
 import trio
 
 from shoal.node.events.event import EventKind
@@ -29,13 +29,14 @@ ListedService = tuple[str, Service]
 """An instance with the name of its node."""
 
 
-class NodeFacts(msgspec.Struct):
+@dataclass(slots=True)
+class NodeFacts:
     """What the catalog stores about one node."""
 
-    services: dict[str, Indexed[Service]] = msgspec.field(default_factory=dict)
-    checks: dict[str, Indexed[Check]] = msgspec.field(default_factory=dict)
+    services: dict[str, Indexed[Service]] = field(default_factory=dict)
+    checks: dict[str, Indexed[Check]] = field(default_factory=dict)
     """Includes the placeholders for checks that have not arrived."""
-    check_ids: dict[str, dict[str, None]] = msgspec.field(default_factory=dict)
+    check_ids: dict[str, dict[str, None]] = field(default_factory=dict)
     """The keys of `checks` by service ID, which is empty for node checks."""
     completeness: Completeness | None = None
     """Created with the first service, check or manifest."""
