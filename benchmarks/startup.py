@@ -162,7 +162,7 @@ def _measure_launch(agents: list[_Agent]) -> Readings:
 
 
 def _measure_acks(agent: _Agent) -> Readings:
-    """Restart an agent, and ping it until it acks and for one more second, during which it starts its listeners."""
+    """Restart an agent, and ping it until it acks and for one more second."""
     identity, keyring = agent.client.identity(), read_key_file(agent.key_file)
     connection, address = bound_socket()
     author, member_id = replace(make_author(keyring, 0), address=address), MemberId(parse_ulid(identity["peer_id"]))
