@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from shoal.node.view.completeness import Completeness
+from shoal.api.facade import Facade
 
 UDP_HELD_MAX: Final = 1_024
 """Enough for 200 lookups a second until their clients repeat them. Each costs a task of a few KiB."""
@@ -19,8 +19,8 @@ TCP_HELD_MAX: Final = 64
 class HeldQueries:
     """The queries of one transport that wait for the catalog."""
 
-    def __init__(self, completeness: Completeness, count_max: int) -> None:
-        self._completeness = completeness
+    def __init__(self, facade: Facade, count_max: int) -> None:
+        self._completeness = facade.catalog.completeness
         self._count_max = count_max
         self._waits: dict[trio.CancelScope, None] = {}
         """The oldest first."""

@@ -65,8 +65,8 @@ class Responder:
         self._cache: OrderedDict[tuple[bytes, int], _Entry] = OrderedDict()
         self._recursors = Recursors(options.recursors, facade.supervisor)
         self._forwarder = Forwarder(options, self._recursors) if options.recursors else None
-        self._held_udp = HeldQueries(facade.catalog.completeness, UDP_HELD_MAX)
-        self._held_tcp = HeldQueries(facade.catalog.completeness, TCP_HELD_MAX)
+        self._held_udp = HeldQueries(facade, UDP_HELD_MAX)
+        self._held_tcp = HeldQueries(facade, TCP_HELD_MAX)
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Host the exchanges with recursors until canceled. If there are any, start this before the first query."""
