@@ -43,7 +43,7 @@ class Shares(NamedTuple):
 
 WITHOUT_TOKEN: Final = Shares(buffers=8 * MIB, connections=24 * MIB)
 WITH_TOKEN: Final = Shares(buffers=40 * MIB, connections=160 * MIB)
-"""The latter is 2,000 blocking queries over TLS. With 232 MiB in all, an agent fits in a pod of 512 MiB."""
+"""160 MiB holds 2,000 blocking queries over TLS. With 232 MiB in all four shares, an agent fits in a pod of 512 MiB."""
 
 RESPONSE_FACTOR: Final = 2
 """The memory claimed per byte of a response. Large buffers leave gaps in the heap that the process cannot return."""
@@ -105,9 +105,11 @@ class _Pool:
             return
         claim.size = size
         if size:
-            self.claims[claim] = claim.account.claims[claim] = None
+            self.claims[claim] = None
+            claim.account.claims[claim] = None
         else:
-            del self.claims[claim], claim.account.claims[claim]
+            del self.claims[claim]
+            del claim.account.claims[claim]
         if claim.key is None or self._count_key(claim.key, is_added=size > 0):
             self.size += growth
 

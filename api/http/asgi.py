@@ -4,8 +4,8 @@ This is the app's `asgi_http_class`. Quart-Trio's default class cancels a view w
 leave a write half done, and cuts off a stream after a minute. This one deals with the body first, and watches for a
 disconnect only while a request is waiting or streaming.
 
-The body is kept only if the route takes one and the token allows the request. A request that its head alone condemns
-gets its error at once, and its body is discarded afterward.
+The body is kept only if the route takes one and the token allows the request. If the token or the announced size rules
+a request out, it gets its error at once, and its body is discarded afterward.
 """
 
 from contextlib import ExitStack

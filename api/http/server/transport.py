@@ -23,6 +23,8 @@ CLOSE_S: Final = 1.0
 """The time allowed for a TLS alert or closing message."""
 RECORDS_SIZE_MAX: Final = 256 << 10
 """Bytes encrypted at once. The client has `SEND_S` to read them."""
+CIPHERTEXT_SIZE_MAX: Final = 16 << 10
+"""Encrypted bytes read at once. OpenSSL keeps a buffer for the largest read until the connection closes."""
 KERNEL_UNSENT_SIZE_MAX: Final = 128 << 10
 """Unsent bytes that the kernel may hold. It would take megabytes of each response, outside the agent's budget."""
 TLS_HANDSHAKE_RECORD: Final = b"\x16"
@@ -124,13 +126,18 @@ class PlainTransport:
             self._socket.close()
 
 
+class _CiphertextStream(ScheduledStream):
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        return await super().receive_some(min(max_bytes or CIPHERTEXT_SIZE_MAX, CIPHERTEXT_SIZE_MAX))
+
+
 class TlsTransport:
     """TLS over TCP."""
 
     def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
         connection.setblocking(False)
         self._socket = trio.socket.from_stdlib_socket(connection)
-        below = ScheduledStream(trio.SocketStream(self._socket))
+        below = _CiphertextStream(trio.SocketStream(self._socket))
         self._stream = trio.SSLStream(below, context, server_side=True, https_compatible=True)
         self._plaintext = ScheduledStream(self._stream)
 
