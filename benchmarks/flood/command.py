@@ -21,6 +21,7 @@ DEFAULT_LOADS = ("bodies", "uploads", "logins", "readers", "keys", "pattern", "w
 @click.option("--load", "names", type=click.Choice(list(LOADS)), multiple=True, help="Run these loads together.")
 @click.option("--server", "servers", type=click.Choice(SERVERS), multiple=True, help="Default: each in turn.")
 @click.option("--release", type=click.Choice(list_versions()), help="Flood this release instead of the checkout.")
+@click.option("--tls", "has_tls", is_flag=True, help="Serve both HTTP listeners over TLS.")
 @click.option("--hold-s", type=Seconds(), default=20.0, show_default=True, help="How long the clients stay.")
 @click.option(
     "--cgroup",
@@ -28,7 +29,12 @@ DEFAULT_LOADS = ("bodies", "uploads", "logins", "readers", "keys", "pattern", "w
     help="Move the agent into this control group, which you have given a memory limit.",
 )
 def command(
-    names: tuple[str, ...], servers: tuple[str, ...], release: str | None, hold_s: float, cgroup: Path | None
+    names: tuple[str, ...],
+    servers: tuple[str, ...],
+    release: str | None,
+    has_tls: bool,
+    hold_s: float,
+    cgroup: Path | None,
 ) -> int:
     """Flood one of three agents. Exits with 1 if it takes over 400 MiB, is suspected, or fails an ordinary request."""
     loads = [LOADS[name] for name in names or DEFAULT_LOADS]
@@ -39,7 +45,7 @@ def command(
     with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as directory:
         tree = ROOT if release is None else unpack(release, Path(directory))
         for server in servers or SERVERS:
-            outcome = run_trial(Path(directory, server), tree, server, loads, hold_s, cgroup)
+            outcome = run_trial(Path(directory, server), tree, server, loads, hold_s, cgroup=cgroup, has_tls=has_tls)
             print(f"{server}: {_describe(outcome)}")
             is_met &= 0 < outcome.peak_mib < PEAK_MAX_MIB and not outcome.accusations and not outcome.failed
     return 0 if is_met else 1

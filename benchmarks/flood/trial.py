@@ -3,11 +3,12 @@
 import json
 import re
 import resource
+import ssl
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException
+from dataclasses import dataclass, replace
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +16,7 @@ import trio
 
 from shoal.benchmarks.flood.loads import LARGE_SERVICE, WATCHED_SERVICE, Load, Target, run_load
 from shoal.benchmarks.release import SHOAL
-from shoal.simulations.processes.agent_process import AgentProcess
+from shoal.node.tls.x509 import HostKey
 from shoal.simulations.processes.cluster import measured_cluster
 from shoal.simulations.processes.port_block import free_address
 
@@ -37,7 +38,14 @@ class Outcome:
 
 
 def run_trial(
-    directory: Path, tree: Path, server: str, loads: Sequence[Load], hold_s: float, cgroup: Path | None = None
+    directory: Path,
+    tree: Path,
+    server: str,
+    loads: Sequence[Load],
+    hold_s: float,
+    *,
+    cgroup: Path | None,
+    has_tls: bool,
 ) -> Outcome:
     """Start the loads together, and keep them up for `hold_s`. The flooded agent runs in `cgroup`, if one is given."""
     hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -47,7 +55,12 @@ def run_trial(
         secret.touch(0o600)
         secret.write_text("the secret of a benchmark")
         addresses = {"consul_http": free_address(), "rpc": free_address()}
-        options = ("--acl", "--http-server", server, "--consul-http", addresses["consul_http"])
+        options = ["--acl", "--http-server", server, "--consul-http", addresses["consul_http"]]
+        tls = None
+        if has_tls:
+            certificate_file = directory / "host.pem"
+            tls = _write_certificate(certificate_file)
+            options += ["--http-tls-cert", str(certificate_file), "--http-tls-key", str(certificate_file)]
         agent = cluster.make("flooded", *options, "--rpc", addresses["rpc"], "--rpc-auth-file", str(secret))
         addresses["http"] = agent.http_bind
         cluster.make("n2")
@@ -55,10 +68,12 @@ def run_trial(
         for one in cluster.agents:
             one.command = SHOAL
             one.environ["PYTHONPATH"] = str(tree)
-        cluster.start_made()
+            one.start(join=[] if one is agent else [agent.gossip])
+        cluster.wait_seen(agent.name, "alive")
         if cgroup is not None:
             (cgroup / "cgroup.procs").write_text(str(agent.pid))
-        outcome = trio.run(_flood, _prepare(agent, addresses), loads, hold_s)
+        target = _prepare(Target(addresses, agent.token, 0, tls))
+        outcome = trio.run(_flood, target, loads, hold_s)
         outcome.accusations = len(cluster.accusations())
         if not agent.ended:
             peak = re.findall(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{agent.pid}/status").read_text())
@@ -66,20 +81,32 @@ def run_trial(
         return outcome
 
 
-def _prepare(agent: AgentProcess, addresses: dict[str, str]) -> Target:
-    target = Target(addresses, agent.token, 0)
+def _write_certificate(file: Path) -> ssl.SSLContext:
+    """Write a self-signed certificate with its key, and return a client context that trusts it."""
+    certificate = HostKey().sign_itself()
+    file.touch(0o600)
+    file.write_text(certificate.with_key)
+    return ssl.create_default_context(cadata=certificate.pem)
+
+
+def _prepare(target: Target) -> Target:
+    """Register the services that the loads read, and return the target with the catalog's index."""
     tags = [f"{number}-{'x' * 4_000}" for number in range(7)]
     services: list[object] = [{"Name": LARGE_SERVICE, "ID": f"large-{number}", "Tags": tags} for number in range(70)]
     services += [{"Name": WATCHED_SERVICE, "ID": f"web-{number}", "Port": 80} for number in range(200)]
     for service in services:
         _request(target, "PUT", "/v1/agent/service/register", service)
     time.sleep(1)
-    return Target(addresses, agent.token, int(_request(target, "GET", "/v1/catalog/services") or 0))
+    return replace(target, index=int(_request(target, "GET", "/v1/catalog/services") or 0))
 
 
 def _request(target: Target, method: str, path: str, body: object = None) -> str | None:
     """Send a request to Consul's listener on a new connection, and return the index of its response."""
-    connection = HTTPConnection(target.addresses["consul_http"], timeout=REQUEST_TIMEOUT_S)
+    address = target.addresses["consul_http"]
+    if target.tls is None:
+        connection = HTTPConnection(address, timeout=REQUEST_TIMEOUT_S)
+    else:
+        connection = HTTPSConnection(address, timeout=REQUEST_TIMEOUT_S, context=target.tls)
     try:
         connection.request(method, path, None if body is None else json.dumps(body), {"X-Consul-Token": target.token})
         response = connection.getresponse()
