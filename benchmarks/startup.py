@@ -6,6 +6,7 @@ each round, and a ratio is the median of the rounds' ratios, which cancels slow 
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -145,6 +146,12 @@ def _running_cluster(tree: Path, size: int) -> Iterator[list[_Agent]]:
 def _measure_launch(agents: list[_Agent]) -> Readings:
     """Restart a lone agent twice: once to read from it, and once to ping it."""
     [agent] = agents
+    # Otherwise the agent would remember the member that pinged it in the previous round, and wait for it to return.
+    agent.close()
+    shutil.rmtree(agent.data_dir)
+    agent.start()
+    agent.wait_until_ready()
+
     agent.close()
     agent.start()
     agent.wait_for(agent.client.members)
