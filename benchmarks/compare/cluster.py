@@ -124,24 +124,25 @@ class ProductCluster:
         waiting = list(filter(self.has_http, names))
         began = time.monotonic()
         while waiting:
-            unready = [name for name in waiting if not self._is_ready(name)]
+            unready = {name: reason for name in waiting if (reason := self._why_not_ready(name))}
             waited_s = time.monotonic() - began
             if not unready:
                 return f"the slowest agent, {waiting[-1]}, was ready after a wait of {waited_s:.1f} s"
             if waited_s > LISTEN_MAX_S:
-                raise ClusterBroke(f"{', '.join(unready)} did not become ready within {LISTEN_MAX_S:g} s")
-            waiting = unready
+                agents = ", ".join(f"{name} ({reason})" for name, reason in unready.items())
+                raise ClusterBroke(f"{agents} did not become ready within {LISTEN_MAX_S:g} s")
+            waiting = list(unready)
             self.log_reader.read_for(READY_POLL_S)
         return ""
 
-    def _is_ready(self, name: str) -> bool:
+    def _why_not_ready(self, name: str) -> str | None:
         client = Client(self.http_url(name), timeout=READY_REQUEST_S)
         try:
             with self.network.inside(self._specs[name].number):
                 client.call("GET", "/readyz")
-        except ClientError:
-            return False
-        return True
+        except ClientError as error:
+            return str(error)
+        return None
 
     def _any_pid(self) -> int:
         """Return a process in the cluster's network."""

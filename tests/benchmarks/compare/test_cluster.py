@@ -20,14 +20,14 @@ def cluster(tmp_path, monkeypatch):
 
 
 def test_slowest_agent_is_named_even_if_it_is_polled_first(cluster):
-    responses = {"n1": [False, False, True], "n2": [True]}
-    cluster._is_ready = lambda name: responses[name].pop(0)
+    responses = {"n1": ["not synced", "not synced", None], "n2": [None]}
+    cluster._why_not_ready = lambda name: responses[name].pop(0)
     assert "n1" in cluster.wait_until_ready(cluster.names)
     assert cluster.wait_until_ready(["n3"]) == ""
 
 
 def test_readiness_has_the_time_limit_of_listening(cluster, monkeypatch):
     monkeypatch.setattr(cluster_module, "LISTEN_MAX_S", 0)
-    cluster._is_ready = lambda name: name == "n1"
-    with pytest.raises(ClusterBroke, match=r"^n2 did not become ready"):
+    cluster._why_not_ready = {"n2": "not synced"}.get
+    with pytest.raises(ClusterBroke, match=r"^n2 \(not synced\) did not become ready"):
         cluster.wait_until_ready(cluster.names)
