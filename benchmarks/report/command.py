@@ -37,8 +37,8 @@ def command(only: tuple[str, ...], files: tuple[Path, ...], render: bool, is_tin
     it as root on an otherwise idle Linux machine, after `make peers clients`.
 
     Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the
-    exit code is 1; repeat the failed part with --only. Missed targets are printed, but do not change the exit code.
-    The full table of each measured part is printed. A part that no page shows runs only with --only.
+    exit code is 1; repeat the failed part with --only. The full table and the missed targets of each measured part
+    are printed, but a miss does not change the exit code. A part that no page shows runs only with --only.
     """
     if (render or files) and only:
         raise click.UsageError("--render and --from measure nothing, so they cannot be combined with --only")
@@ -59,10 +59,11 @@ def command(only: tuple[str, ...], files: tuple[Path, ...], render: bool, is_tin
         write_pages(root, _published(results))
     except (InvalidRequest, OSError) as error:
         raise click.ClickException(str(error)) from None
+    fresh = [name for name in (*saved_runs, *names) if name not in failed]
     for name, table in build_tables(results).items():
-        if name in saved_runs or (name in names and name not in failed):
+        if name in fresh:
             click.echo(table.render(name))
-    for miss in missed_targets(results):
+    for miss in missed_targets({name: results[name] for name in fresh}):
         click.echo(f"Missed in {miss}")
     click.echo(f"Updated {', '.join((*PAGES, CHART_FILE))} in {root}.")
     if failed:
