@@ -78,14 +78,18 @@ SUMMARIES = {"serf": BESIDE_SERF, "consul": BESIDE_CONSUL}
 SUMMARIZED_PARTS = frozenset(row.part for rows in SUMMARIES.values() for row in rows)
 """No page has their full tables, which would repeat the summary's figures."""
 HEADLINES = (
-    Comparison("events", "kill_last", "Time until all nodes detect a `kill -9`", "s"),
+    Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s"),
+    Comparison("faults32", "rack_last", "Detect a dead rack, 8 of 32", "s"),
+    Comparison("heal32", "partition_last", "Detect a partition of 32", "s"),
+    Comparison("heal32", "partition_heal", "Heal that partition", "s"),
+    Comparison("events", "kill_last", "Detect a `kill -9`, 1 of 20", "s"),
     Comparison("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
-    Comparison("faults", "host_last", "Time until all nodes detect a dead host (1 of 100)", "s", is_saturated=True),
-    Comparison("faults", "rack_last", "Time until all nodes detect a dead rack (25 of 100)", "s", is_saturated=True),
-    Comparison("heal100", "partition_last", "Time until all nodes detect a partition (100)", "s", is_saturated=True),
-    Comparison("heal100", "partition_heal", "Time to heal a partition (100)", "s", is_saturated=True),
-    Comparison("events", "leave_last", "Time until all nodes see a graceful leave", "s"),
-    Comparison("idle", "cpu", "Idle CPU per node", "ms/s"),
+    Comparison("events", "leave_last", "See a graceful leave, 1 of 20", "s"),
+    Comparison("faults", "host_last", "Detect a dead host, 1 of 100", "s", is_saturated=True),
+    Comparison("faults", "rack_last", "Detect a dead rack, 25 of 100", "s", is_saturated=True),
+    Comparison("heal100", "partition_last", "Detect a partition of 100", "s", is_saturated=True),
+    Comparison("heal100", "partition_heal", "Heal that partition", "s", is_saturated=True),
+    Comparison("idle", "cpu", f"Idle CPU per node, among {NODE_COUNT}", "ms/s"),
     Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
 )
 
@@ -131,7 +135,7 @@ def render_headlines(results: Results) -> str:
         for row in HEADLINES
         if row.part in results and f"shoal: {row.key}" in results[row.part].readings
     ]
-    return markdown_table([f"{NODE_COUNT} nodes unless noted, encrypted, `lan` profile", *products], rows)
+    return markdown_table(["Encrypted, with LAN timings", *products], rows)
 
 
 def render_environment(results: Results) -> str:

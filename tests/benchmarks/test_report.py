@@ -105,12 +105,12 @@ def test_older_release_sets_targets_but_gets_no_column():
 def test_headlines_show_a_dead_host_and_rack_once_measured():
     results = read_results(ROOT)
     results.pop("faults", None)
-    assert "dead" not in render_blocks(results)["headlines"]
+    assert "1 of 100" not in render_blocks(results)["headlines"]
     readings = {"shoal: host_last": Reading(5.5), "serf: host_last": Reading(10), "shoal: rack_last": Reading(7)}
     results["faults"] = PartResult("command", "machine", "commit", {}, readings)
     headlines = render_blocks(results)["headlines"]
-    assert "(1 of 100) † | 5.50 s | 10.0 s | - |" in headlines
-    assert "(25 of 100) † | 7.00 s |" in headlines
+    assert "1 of 100 † | 5.50 s | 10.0 s | - |" in headlines
+    assert "25 of 100 † | 7.00 s |" in headlines
 
 
 @pytest.mark.slow
@@ -136,10 +136,18 @@ def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monk
     printed = capsys.readouterr()
     assert "--only scale" in printed.err
     assert "Missed in dns: CPU per A query" in printed.out
+    assert printed.out.count("Missed in ") == printed.out.count("Missed in dns")
     after = read_results(checkout)
     assert after.pop("dns").readings == dict.fromkeys(["shoal: A 3", "consul: A 3"], Reading(77.7, 70, 80, 45))
     assert after == {name: part for name, part in before.items() if name != "dns"}
     assert "| 77.7 µs (70.0 to 80.0) |" in (checkout / PAGES[0]).read_text()
+
+
+@pytest.mark.slow
+def test_rendering_reports_no_missed_target_because_it_measures_nothing(checkout, capsys):
+    assert missed_targets(read_results(checkout))
+    assert main(["report", "--render"]) == 0
+    assert len(capsys.readouterr().out.splitlines()) == 1
 
 
 @pytest.mark.slow
