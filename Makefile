@@ -31,6 +31,8 @@
 # make check-costs
 #               compare instruction and call counts with benchmarks/baseline.json
 # make release  run every test, a campaign and the benchmark limits, then build dist/; takes over two hours
+# make after-release
+#               record the newest release in docs/older-releases.md for the compatibility tests
 #
 # `make up`, `make test` and `make test-slow` need only make and Python 3.11 or later with venv. PYTHON=/path/to/python
 # selects the interpreter.
@@ -56,7 +58,7 @@ PY_PEER := kinship==0.4.0
 export PYTHONDONTWRITEBYTECODE =
 
 .PHONY: setup up test test-slow test-interop test-programs test-host test-long test-packages coverage style lint
-.PHONY: format regenerate docs pictures check-costs release python-clients clients go-api peers deb clean
+.PHONY: format regenerate docs pictures check-costs release after-release python-clients clients go-api peers deb clean
 
 # $(call install,LOCK): install a lock file, with a progress line on a terminal.
 define install
@@ -133,12 +135,18 @@ INTEROP_TESTS := \
     tests/end_to_end/dashboard/test_services.py::test_reload_and_back_restore_the_view \
     tests/end_to_end/discovery/test_dns_clients.py::test_dig \
     tests/platforms/test_dependencies.py::test_wheel_works_with_the_newest_releases
-PREVIOUS_RELEASE := 0.8.0
+# The table of releases in docs/older-releases.md, newest first. Reading it needs the environment, so these variables
+# and those that use them are only expanded in recipes.
+RELEASES = $(shell $(BIN)/python -c "from shoal.benchmarks.release import list_versions; print(*list_versions())")
+PREVIOUS_RELEASE = $(firstword $(RELEASES))
+# $(call none_of,A B): the pytest expression "not A and not B".
+none_of = not $(subst $() , and not ,$(strip $(1)))
 ROLLING_UPGRADE := tests/compatibility/test_upgrade_in_turn.py::test_members_stay_healthy_throughout_a_rolling_upgrade
-# `make test-host` upgrades a TLS cluster from the release before the previous one, so here that release only takes part
-# in the shared catalog. `make test-long` runs its other cases.
-MIXED_VERSION_TESTS := \
-    -k "not 0.7.0 or test_mixed_catalog" \
+# So that a new release does not make CI longer, it takes the place of its predecessor. The releases between 0.6.0 and
+# the previous one only take part in the shared catalog, and `make test-long` runs their other cases.
+SUPERSEDED_RELEASES = $(filter-out 0.2.0 0.3.0 0.4.0 0.5.0 0.6.0 $(PREVIOUS_RELEASE),$(RELEASES))
+MIXED_VERSION_TESTS = \
+    -k "$(call none_of,$(SUPERSEDED_RELEASES)) or test_mixed_catalog" \
     "$(ROLLING_UPGRADE)[$(PREVIOUS_RELEASE)]" \
     tests/compatibility/test_mixed_catalog.py \
     tests/compatibility/test_mixed_limits.py \
@@ -176,7 +184,7 @@ test-programs: setup
 test-host: export SHOAL_PACKAGES = 1
 test-host: setup
 	$(PYTEST) --verbose --durations 5 tests/deploy/test_host_life.py \
-	    -k "not 0.2.0 and not 0.3.0 and not 0.4.0 and not 0.5.0 and not 0.6.0"
+	    -k "$(call none_of,$(filter-out $(wordlist 1,2,$(RELEASES)),$(RELEASES)))"
 
 test-long: export SHOAL_PACKAGES = 1
 test-long: export SHOAL_EXAMPLES ?= 3
@@ -227,6 +235,9 @@ release: docs check-costs test test-slow test-long
 	tar czf dist/shoal-docs.tar.gz site
 	$(MAKE) deb
 	@ls -l dist
+
+after-release: setup
+	$(BIN)/python -m tools.after_release
 
 pictures: setup
 	$(BIN)/python -m tools.pages.diagram

@@ -16,17 +16,31 @@ RELEASES_PAGE = ROOT / "docs/older-releases.md"
 RELEASE_ROW = re.compile(r"^\| (\d[^|]*) \| `([0-9a-f]+)` \|", re.MULTILINE)
 
 
+def _read_commits() -> dict[str, str]:
+    """Return the commit of each row of the manual's table, newest first. Its "0.1.0, build 2" is "0.1.0-build2"."""
+    rows = RELEASE_ROW.findall(RELEASES_PAGE.read_text("utf-8"))
+    return {name.replace(", build ", "-build"): commit for name, commit in rows}
+
+
 def list_versions() -> list[str]:
     """Return the releases in the manual's table, newest first, without the builds of 0.1.0."""
-    rows = RELEASE_ROW.findall(RELEASES_PAGE.read_text("utf-8"))
-    return [name for name, _ in rows if ", build " not in name]
+    return [version for version in _read_commits() if "-build" not in version]
+
+
+def previous_release() -> str:
+    """Return the newest release in the manual's table, which is the one before this tree."""
+    return list_versions()[0]
+
+
+def releases_since(first: str) -> list[str]:
+    """Return `first` and every later release or build, oldest first."""
+    oldest_first = list(reversed(_read_commits()))
+    return oldest_first[oldest_first.index(first) :]
 
 
 def commit_of(version: str) -> str:
-    """Look up a release in the manual's table. Its "0.1.0, build 2" is "0.1.0-build2" here."""
-    rows = RELEASE_ROW.findall(RELEASES_PAGE.read_text("utf-8"))
-    commits: dict[str, str] = {name.replace(", build ", "-build"): commit for name, commit in rows}
-    return commits[version]
+    """Look up a release in the manual's table."""
+    return _read_commits()[version]
 
 
 def is_in_history(version: str) -> bool:

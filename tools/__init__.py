@@ -1,1 +1,1 @@
-"""Development tools: generators for the documentation, a call tracer and a response recorder. Not installed."""
+"""Development tools: generators for the documentation, and recorders of responses and releases. Not installed."""

@@ -27,7 +27,7 @@ from shoal.benchmarks.discovery.scrape import measure_scrapes
 from shoal.benchmarks.dns.servers import consul_version
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.progress import Progress
-from shoal.benchmarks.release import trees_with_release
+from shoal.benchmarks.release import previous_release, releases_since, trees_with_release
 from shoal.client.error import ClientError
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT, this_machine
@@ -40,8 +40,8 @@ PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "output", "p
 WITH_CONSUL = {"propagation", "failover"}
 ON_SWITCH = {*WITH_CONSUL, "output", "calls"}
 """The parts in which each agent has its own network."""
-PREVIOUS_RELEASE = "0.8.0"
-RECENT_RELEASES = (PREVIOUS_RELEASE, "0.7.0", "0.6.0", "0.5.0", "0.4.0")
+PREVIOUS_RELEASE = previous_release()
+RECENT_RELEASES = tuple(reversed(releases_since("0.4.0")))
 """0.4.0 shows the effect of the relay tree, because it has none."""
 PRODUCTS = {"shoal": "Shoal", **{version: f"Shoal {version}" for version in RECENT_RELEASES}, "consul": "Consul"}
 
@@ -150,7 +150,7 @@ def command(
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
     beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, and `reads` looks up
-    services through DNS and HTTP, both beside 0.8.0.
+    services through DNS and HTTP, both beside the previous release.
 
     `propagation` times changes until other hosts have them, beside Consul and the releases since 0.4.0. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
@@ -158,15 +158,16 @@ def command(
     `failover` times `db.query.consul` in two datacenters after a power cut, beside Consul. It needs root, and takes ten
     minutes.
 
-    `external` measures idle agents and newcomers with 0 and 999 external entries, in alternating rounds with 0.8.0. It
-    needs root, and takes half an hour. With `--only external`, --agents sets its size and selects no other part.
+    `external` measures idle agents and newcomers with 0 and 999 external entries, in alternating rounds with the
+    previous release. It needs root, and takes half an hour. With `--only external`, --agents sets its size and selects
+    no other part.
 
     `output` measures 20 idle agents with ten HTTP checks each, whose pages have a timestamp, beside 0.8.0. It needs
     root, and takes about four minutes.
 
     `calls` sends requests through `shoal.httpx` during a rolling restart, a kill, restarts of agents and a power cut.
     With `--only calls`, --agents and --loss apply to those. It then calls a slow route and a hung server, beside a
-    random choice and 0.8.0. It needs root, httpx, FastAPI and uvicorn, and takes four minutes.
+    random choice and the previous release. It needs root, httpx, FastAPI and uvicorn, and takes four minutes.
     """
     machine = this_machine()
     parts = _choose_parts(only, has_filter=bool(products or rows), has_size=bool(agents), has_loss=bool(loss))

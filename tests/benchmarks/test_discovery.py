@@ -4,7 +4,7 @@ import pytest
 
 from shoal.benchmarks.compare.network import why_no_switch
 from shoal.benchmarks.discovery import balancing, calls, output
-from shoal.benchmarks.discovery.command import PROPAGATION_ROWS, SCRAPE_ROWS, TINY_CATALOG
+from shoal.benchmarks.discovery.command import PREVIOUS_RELEASE, PROPAGATION_ROWS, SCRAPE_ROWS, TINY_CATALOG
 from shoal.benchmarks.discovery.reads import INTERFACES, measure_reads
 from shoal.benchmarks.release import trees_with_release
 from shoal.benchmarks.report.parts import PARTS
@@ -31,12 +31,12 @@ def test_tiny_run_fills_the_table():
 
 def test_scrape_measures_the_previous_release_too():
     readings = PARTS["scrape"].measure(this_machine(), is_tiny=True).readings
-    assert set(readings) == {f"{name}: {key}" for name in ("shoal", "0.8.0") for key, _, _ in SCRAPE_ROWS}
+    assert set(readings) == {f"{name}: {key}" for name in ("shoal", PREVIOUS_RELEASE) for key, _, _ in SCRAPE_ROWS}
     assert readings["shoal: 20 services largest size"].median > readings["shoal: 20 services smallest size"].median
 
 
 def test_reads_cover_every_interface_of_both_trees(tmp_path):
-    trees = trees_with_release("0.8.0", tmp_path)
+    trees = trees_with_release(PREVIOUS_RELEASE, tmp_path)
     samples = measure_reads(tmp_path / "reads", trees, TINY_CATALOG, 1)
     expected = {f"{interface} {kind}" for interface in INTERFACES for kind in ("first", "again")}
     assert {name: set(own) for name, own in samples.items()} == dict.fromkeys(trees, expected)
@@ -62,8 +62,8 @@ def test_calls_cover_every_stage(tmp_path):
 
 
 def test_balancing_measures_both_cases_beside_both_baselines(tmp_path):
-    trees = trees_with_release("0.8.0", tmp_path)
-    measured = balancing.measure_balancing(tmp_path, trees, "0.8.0", balancing.TINY_DURATION_S)
+    trees = trees_with_release(PREVIOUS_RELEASE, tmp_path)
+    measured = balancing.measure_balancing(tmp_path, trees, PREVIOUS_RELEASE, balancing.TINY_DURATION_S)
     figures = {one.name: one.median for one in measured}
     for name in (balancing.RANDOM, *trees):
         assert figures[f"slow route, {name}: most of any 100 to one server"] >= 25

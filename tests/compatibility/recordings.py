@@ -1,4 +1,4 @@
-"""Store a release's surface: `python -m tests.compatibility.recordings VERSION FILE`, where `record` wrote FILE.
+"""The stored surfaces of the releases: what `record` wrote, reduced to the entries that each release added.
 
 Releases share most of their surface, so `released/VERSION.json` has only the entries that no earlier release has. An
 entry is a name together with its detail, such as a type or a signature. The current surface is compared with every
@@ -10,7 +10,6 @@ that a release dropped, or changed back to an earlier detail, needs no entry, be
 
 import json
 import re
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -55,13 +54,7 @@ def new_entries(version: str, surface: Surface, recordings: dict[str, Surface]) 
     }
 
 
-def main() -> None:
-    """Write the release's file."""
-    version, file = sys.argv[1:]
-    added = new_entries(version, json.loads(Path(file).read_text()), read_recordings())
-    sections = {title: section for title, section in added.items() if section}
-    (RELEASED / f"{version}.json").write_text(format_surface(sections))
-
-
-if __name__ == "__main__":
-    main()
+def format_recording(version: str, surface: Surface) -> str:
+    """Return the contents of `released/VERSION.json`, given the release's whole surface."""
+    added = new_entries(version, surface, read_recordings())
+    return format_surface({title: section for title, section in added.items() if section})

@@ -1,4 +1,4 @@
-"""Record the fields of a release's responses: `python tests/compatibility/response_fields.py CHECKOUT VERSION`.
+"""Record the fields of a release's responses: `python tests/compatibility/response_fields.py CHECKOUT FILE`.
 
 `released/responses/VERSION.json` maps each response type of the native API to the paths of its fields. A
 nested field has a path such as `members.name`, so that replacing a nested type cannot hide a new required field. An
@@ -40,14 +40,14 @@ def describe(answers: ModuleType) -> dict[str, str]:
 
 
 def main() -> None:
-    """Write the release's file."""
-    checkout, version = sys.argv[1:]
+    """Write the response fields of the checkout to the file."""
+    checkout, file = sys.argv[1:]
     sys.path[0] = str(Path(checkout).resolve())
     answers = import_module("shoal.api.native.answers")
     if not Path(answers.__file__).is_relative_to(sys.path[0]):
         raise SystemExit(f"{checkout} is not a checkout of Shoal")
     text = json.dumps(describe(answers), indent=0, sort_keys=True)
-    (RECORDINGS / f"{version}.json").write_text(text + "\n")
+    Path(file).write_text(text + "\n")
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 import pytest
 
 from shoal import Config, Status, open_node
+from shoal.benchmarks.release import releases_since
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.statement import decode_statement, encode_accusation
@@ -11,11 +12,7 @@ from tests.support.polling import until
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 
-@pytest.mark.parametrize(
-    "released",
-    ["0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"],
-    indirect=True,
-)
+@pytest.mark.parametrize("released", releases_since("0.1.0-build2"), indirect=True)
 async def test_released_agent_relays_and_refutes_a_report_of_silence(old, tmp_path, monkeypatch):
     def config(name):
         key_file = old.data_dir / "cluster.key"

@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.benchmarks.release import previous_release, releases_since
 from shoal.simulations.processes.agent_process import COMMAND
 from shoal.simulations.processes.cluster import Cluster
 from tests.support.consul_cluster import CONSUL, consul, put
@@ -9,7 +10,7 @@ from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-MIXES = [("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), ("0.8.0",)]
+MIXES = [releases_since("0.4.0"), [previous_release()]]
 """The releases in each cluster.
 
 0.4.0 has no relay tree and signs no digest. Its members gossip the changes that they receive, and the others publish

@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.benchmarks.release import releases_since
 from shoal.client import Client, WaitTimeoutError
 from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
 from shoal.protocol.catalog.service import Service, service_key
@@ -29,9 +30,7 @@ def shared_state(agent):
 
 
 @pytest.mark.parametrize("is_seed_released", [True, False], ids=["released seed", "current seed"])
-@pytest.mark.parametrize(
-    "released", ["0.1.0-build2", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True
-)
+@pytest.mark.parametrize("released", ["0.1.0-build2", *releases_since("0.2.0")], indirect=True)
 def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_released):
     """Each version sees the other's tags, services, revocations, key rotation, crash and leave."""
     cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
@@ -126,7 +125,7 @@ def test_socket_path_spreads_and_survives_a_restart(released, tmp_path):
         cluster.take_down()
 
 
-@pytest.mark.parametrize("released", ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True)
+@pytest.mark.parametrize("released", releases_since("0.2.0"), indirect=True)
 def test_wait_tells_datacenters_apart_on_either_version(released, tmp_path):
     cluster = Cluster(tmp_path, ("--profile", "lan"))
     try:

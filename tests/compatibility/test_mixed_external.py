@@ -2,14 +2,14 @@
 
 import pytest
 
+from shoal.benchmarks.release import releases_since
 from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
 from tests.compatibility.archives import unpack
 from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
+from tests.support.effort import long_except_last
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
-
-EARLIER_RELEASES = ("0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0")
 
 
 def test_two_sites_keep_their_own_node_when_one_is_renamed(cluster):
@@ -61,7 +61,7 @@ def test_mixed_cluster_rejects_a_second_node_until_it_is_upgraded(released, clus
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("released", ["0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True)
+@pytest.mark.parametrize("released", releases_since("0.5.0"), indirect=True)
 def test_released_member_that_joins_later_sees_the_nodes_with_unique_names(released, cluster):
     east = cluster.make("e1", "--datacenter", "east")
     west = cluster.make("w1", "--datacenter", "west")
@@ -75,10 +75,7 @@ def test_released_member_that_joins_later_sees_the_nodes_with_unique_names(relea
 
 
 @pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
-@pytest.mark.parametrize(
-    "release",
-    [*(pytest.param(one, marks=pytest.mark.long) for one in EARLIER_RELEASES), "0.5.0", "0.6.0", "0.7.0", "0.8.0"],
-)
+@pytest.mark.parametrize("release", long_except_last(4, releases_since("0.1.0-build2")))
 def test_stored_node_resolves_after_an_upgrade_that_renames_the_site(tmp_path, release, source):
     flags = ("--license", str(tmp_path / "first.license"), "--acl", "--consul-http", "127.0.0.1:0")
     agent = AgentProcess("n1", tmp_path, ("--profile", "local", *flags))

@@ -5,6 +5,7 @@ import signal
 
 import pytest
 
+from shoal.benchmarks.release import releases_since
 from shoal.simulations.processes.agent_process import COMMAND
 from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
 from tests.support.polling import wait_until
@@ -24,7 +25,7 @@ def start(agent, command, *seeds):
     wait_until("it has synced", lambda: consul(agent).exchange("GET", "/v1/catalog/nodes", {}).status == 200, 60)
 
 
-@pytest.mark.parametrize("released", ["0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True)
+@pytest.mark.parametrize("released", releases_since("0.5.0"), indirect=True)
 def test_entry_survives_the_rollback_of_the_host_that_took_it(released, cluster):
     east = cluster.make("e1", "--datacenter", "east")
     writer, neighbor = (cluster.make(name, "--datacenter", "west") for name in ("w1", "w2"))
@@ -45,7 +46,7 @@ def test_entry_survives_the_rollback_of_the_host_that_took_it(released, cluster)
     expect(cluster.agents, west=[])
 
 
-@pytest.mark.parametrize("released", ["0.6.0", "0.7.0", "0.8.0"], indirect=True)
+@pytest.mark.parametrize("released", releases_since("0.6.0"), indirect=True)
 def test_rollback_of_the_whole_cluster_keeps_what_a_former_host_wrote(released, cluster):
     first, second, writer = (cluster.make(name, "--datacenter", "east") for name in ("e1", "e2", "e3"))
     cluster.start_made()
@@ -61,7 +62,7 @@ def test_rollback_of_the_whole_cluster_keeps_what_a_former_host_wrote(released, 
     expect([first, second], east=[EAST])
 
 
-@pytest.mark.parametrize("released", ["0.6.0", "0.7.0", "0.8.0"], indirect=True)
+@pytest.mark.parametrize("released", releases_since("0.6.0"), indirect=True)
 def test_entry_of_a_released_member_outlives_it(released, cluster):
     new = cluster.make("new", "--datacenter", "east")
     old = cluster.make("old", "--datacenter", "east")

@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from shoal import Config, open_node
+from shoal.benchmarks.release import releases_since
 from tests.api.http_client import fetch
 from tests.support.polling import until
 
@@ -22,7 +23,7 @@ async def test_released_agent_is_named_as_outdated(old, tmp_path):
     assert old.drops("malformed") == 0
 
 
-@pytest.mark.parametrize("released", ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True)
+@pytest.mark.parametrize("released", releases_since("0.2.0"), indirect=True)
 async def test_each_version_reads_the_report_of_the_other(old, tmp_path):
     key_file = old.data_dir / "cluster.key"
     config = Config.lan(name="new", data_dir=tmp_path / "new", bind="127.0.0.1:0", key_file=key_file, join=[old.gossip])

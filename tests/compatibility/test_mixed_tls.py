@@ -8,6 +8,7 @@ from http.client import HTTPSConnection
 import pytest
 from click.testing import CliRunner
 
+from shoal.benchmarks.release import releases_since
 from shoal.cli.root import shoal
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import share_settings
@@ -70,7 +71,7 @@ def test_released_host_joins_and_gets_a_certificate_once_upgraded(released, tmp_
 
 
 @pytest.mark.parametrize("signer_version", ["released", "current"])
-@pytest.mark.parametrize("released", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True)
+@pytest.mark.parametrize("released", releases_since("0.4.0"), indirect=True)
 def test_each_version_signs_for_the_other_and_an_upgrade_keeps_the_certificate(released, signer_version, tmp_path):
     etc = tmp_path / "etc"
     signer = AgentProcess("signer", tmp_path, ("--config", str(etc / "shoal.toml"), *NO_LISTENERS))

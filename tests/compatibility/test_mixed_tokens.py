@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.benchmarks.release import releases_since
 from shoal.node.storage.key_file import write_signing_key
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.simulations.processes.agent_process import COMMAND
@@ -15,11 +16,7 @@ def revoked_ids(agent):
     return [token["id"] for token in agent.client().tokens()["tokens"] if token.get("revoked")]
 
 
-@pytest.mark.parametrize(
-    "released",
-    ["0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"],
-    indirect=True,
-)
+@pytest.mark.parametrize("released", releases_since("0.1.0-build2"), indirect=True)
 def test_older_agent_relays_a_revocation_and_keeps_it_through_a_downgrade(released, tmp_path):
     public_key = format_public_key(write_signing_key(tmp_path / "operator.key").public_key)
     cluster = Cluster(tmp_path, ("--profile", "lan", "--revocation-operator-key", public_key))

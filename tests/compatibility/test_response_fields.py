@@ -17,8 +17,11 @@ RELEASES = [release for release in read_recordings() if release != "0.1.0-build1
 """The first build cannot be part of a current cluster."""
 NEVER_DECODED = {"RefusalAnswer", "Options", "WaitResult"}
 """The client reads error responses without a type, and builds the other two itself."""
-UNRELEASED = {"RetiredServiceAnswer"}
-"""The types that are newer than the last recording. Only a new route or a new optional field may use them."""
+ADDED_AFTER = {"0.8.0": {"RetiredServiceAnswer"}}
+"""The types that are newer than a release's recording. Only a new route or a new optional field may use them.
+
+Only the entry of the newest recording counts, so a release leaves nothing to clear here.
+"""
 
 
 def newly_required(released, current):
@@ -42,7 +45,6 @@ def no_longer_nullable(released, current):
 
 
 def read_responses(release):
-    """If a release has no file, `response_fields` has the command that writes it."""
     return json.loads((RECORDINGS / f"{release}.json").read_text())
 
 
@@ -71,8 +73,10 @@ def test_client_accepts_released_nulls(release):
 
 def test_new_types_are_declared():
     """A type without a recording is compared with nothing, so it could hide a new required field of an old route."""
-    new = describe(answers).keys() - read_responses(RELEASES[-1]).keys()
-    assert new == UNRELEASED, "keep the types of released routes, and list those of new routes or fields in UNRELEASED"
+    newest = RELEASES[-1]
+    new = describe(answers).keys() - read_responses(newest).keys()
+    advice = f"keep the types of released routes, and list those of new routes or fields in ADDED_AFTER[{newest!r}]"
+    assert new == ADDED_AFTER.get(newest, set()), advice
 
 
 def test_client_has_no_other_response_types():

@@ -4,11 +4,13 @@ from contextlib import closing
 
 import pytest
 
+from shoal.benchmarks.release import releases_since
 from shoal.client import Client
 from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import AgentProcess
 from tests.compatibility.archives import unpack, without_new_fields
 from tests.compatibility.write_data import HANDLERS, cursor_rows, stored_state
+from tests.support.effort import long_except_last
 from tests.support.polling import wait_until
 from tests.support.webhook_receiver import receiving_webhooks
 
@@ -17,9 +19,7 @@ pytestmark = pytest.mark.end_to_end
 
 @pytest.mark.smoke
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize(
-    "release", ["0.1.0-build2", "0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"]
-)
+@pytest.mark.parametrize("release", long_except_last(9, releases_since("0.1.0-build2")))
 def test_agent_serves_what_the_release_stored(tmp_path, release, source):
     """Identity, tags, keys, tokens, revocations, license, services and checks survive this start and the next."""
     flags = ("--license", str(tmp_path / "first.license"), "--acl", "--consul-http", "127.0.0.1:0")
@@ -40,7 +40,7 @@ def test_agent_serves_what_the_release_stored(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
+@pytest.mark.parametrize("release", long_except_last(8, releases_since("0.1.0-build3")))
 def test_event_cursors_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(release, source, agent, tmp_path)
@@ -48,7 +48,7 @@ def test_event_cursors_are_restored(tmp_path, release, source):
         assert cursor_rows(store) == expected["cursors"] != []
 
 
-@pytest.mark.parametrize("release", ["0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
+@pytest.mark.parametrize("release", long_except_last(8, releases_since("0.1.0-build3")))
 def test_queued_webhooks_are_delivered(tmp_path, release):
     """Only the data directory has them: a backup omits the queues, so that a restored node repeats no delivery."""
     config = tmp_path / "handlers.toml"

@@ -10,6 +10,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 
 import pytest
 
+from shoal.benchmarks.release import previous_release, releases_since
 from shoal.client import Client, ClientError
 from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import OFF, AgentProcess, run_shoal
@@ -29,6 +30,7 @@ from tests.compatibility.write_member import (
 )
 from tests.compatibility.write_records import records
 from tests.compatibility.write_tls import served_certificate
+from tests.support.effort import long_except, long_except_last
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
@@ -49,14 +51,15 @@ main()
 """
 
 
-def from_both_sources(*releases):
+def from_both_sources(releases, ci_count):
     """Run a test on each release's data directory and backup.
 
-    Only the newest backup is opened in CI, where `test_stored_data` restores one of every release much faster.
+    CI opens the newest `ci_count` data directories but only the newest backup, because `test_stored_data` restores
+    backups much faster.
     """
-    cases = [(release, "data directory") for release in releases]
-    cases += [pytest.param(release, "backup", marks=pytest.mark.long) for release in releases[:-1]]
-    return pytest.mark.parametrize(("release", "source"), [*cases, (releases[-1], "backup")])
+    directories = long_except_last(ci_count, [(release, "data directory") for release in releases])
+    backups = long_except_last(1, [(release, "backup") for release in releases])
+    return pytest.mark.parametrize(("release", "source"), [*directories, *backups])
 
 
 @contextmanager
@@ -124,7 +127,7 @@ def check_join_tokens_are_redeemed(agent, secrets):
         newcomer.kill()
 
 
-@from_both_sources("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")
+@from_both_sources(releases_since("0.2.0"), ci_count=7)
 def test_agent_serves_what_the_released_member_stored(tmp_path, release, source):
     """Everything survives this start and the next. By the agent's clock, the archive is always a minute old."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -147,7 +150,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
+@pytest.mark.parametrize("release", long_except_last(6, releases_since("0.3.0")))
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -167,7 +170,7 @@ def test_spooled_entries_join_the_journal_once(tmp_path, release):
             agent.kill()
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
+@pytest.mark.parametrize("release", long_except_last(6, releases_since("0.3.0")))
 def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
     """Without `state.db`, only `inherited.json` has the region and requires a token."""
     agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
@@ -185,7 +188,7 @@ def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
+@pytest.mark.parametrize("release", long_except_last(6, releases_since("0.3.0")))
 def test_peer_states_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(f"{release}-member", source, agent, tmp_path)
@@ -211,7 +214,7 @@ def tls_cluster(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory"])
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"])
+@pytest.mark.parametrize("release", long_except_last(5, releases_since("0.4.0")))
 def test_stored_certificates_are_served(tls_cluster, tmp_path):
     """The host starts first, so it has no signer to ask."""
     signer, host, expected = tls_cluster
@@ -223,7 +226,7 @@ def test_stored_certificates_are_served(tls_cluster, tmp_path):
         assert run_shoal("keys", "ca", "--data-dir", str(agent.data_dir)).stdout == ca_file.read_text()
 
 
-@from_both_sources("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")
+@from_both_sources(releases_since("0.4.0"), ci_count=5)
 def test_stored_ca_renews_the_certificates(tls_cluster, tmp_path):
     signer, host, expected = tls_cluster
 
@@ -266,7 +269,7 @@ def wait_served(agent, read, expected):
 
 
 @pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
-@pytest.mark.parametrize("release", ["0.6.0", pytest.param("0.7.0", marks=pytest.mark.long), "0.8.0"])
+@pytest.mark.parametrize("release", long_except(releases_since("0.6.0"), "0.6.0", previous_release()))
 def test_stored_external_nodes_and_losses_are_served(two_sites, release):
     """The stale agent starts first, to show that it has what n1's stored deregistration and dismissal must override."""
     cluster, expected = two_sites
@@ -307,7 +310,7 @@ def survivors(tmp_path, release, archive, source, later_s):
         pytest.param("backup", FORGOTTEN_S, marks=pytest.mark.long),
     ],
 )
-@pytest.mark.parametrize("release", ["0.7.0", "0.8.0"])
+@pytest.mark.parametrize("release", long_except_last(2, releases_since("0.7.0")))
 @pytest.mark.parametrize("archive", ["records"])
 def test_stored_records_outlive_their_authors(survivors):
     """The stale agent starts first, to show that it has what n1's tombstones, horizon and dismissal must override."""
@@ -349,7 +352,10 @@ def test_stored_records_outlive_their_authors(survivors):
 
 
 @pytest.mark.parametrize("source", ["data directory", pytest.param("backup", marks=pytest.mark.long)])
-@pytest.mark.parametrize(("release", "archive", "later_s"), [("0.8.0", "endings", EXCUSED_S)])
+@pytest.mark.parametrize(
+    ("release", "archive", "later_s"),
+    long_except_last(1, [(release, "endings", EXCUSED_S) for release in releases_since("0.8.0")]),
+)
 def test_stored_guesses_are_decided_once_there_is_a_peer(survivors):
     """Each agent first runs alone. Then n1's guess becomes a loss, and its ending of `batch` ends the other's guess."""
     cluster, expected = survivors

@@ -48,7 +48,7 @@ def test_documented_python_names_are_recorded(surface):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_recording_repeats_no_earlier_entry(release):
-    """`recordings` has the command that reduces the output of `record`."""
+    """`tools.after_release` reduces the output of `record` before it stores it."""
     assert new_entries(release, RELEASES[release], RELEASES) == RELEASES[release]
 
 

@@ -4,6 +4,7 @@ import signal
 
 import pytest
 
+from shoal.benchmarks.release import releases_since
 from shoal.simulations.processes.cluster import Cluster
 from shoal.up.fork_server import COMMAND
 from tests.support.polling import hold_for, wait_until
@@ -11,9 +12,7 @@ from tests.support.polling import hold_for, wait_until
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 
-@pytest.mark.parametrize(
-    "released", ["0.1.0-build3", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"], indirect=True
-)
+@pytest.mark.parametrize("released", releases_since("0.1.0-build3"), indirect=True)
 def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
     """Each node restarts twice, so that the remaining old members also receive a restart announcement."""
     cluster = Cluster(tmp_path, ("--profile", "lan"))

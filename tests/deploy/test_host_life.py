@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from shoal.benchmarks.release import commit_of
+from shoal.benchmarks.release import commit_of, releases_since
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from tests.deploy import programs
 from tests.deploy.hosts import ADDRESSES, DEPLOY, DNS, N1, N2, N3, PRODUCTION, TIMEOUT_S, running_hosts
@@ -23,7 +23,7 @@ from tests.support.polling import hold_for
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 MANUAL = Manual()
-RELEASES = {version: commit_of(version) for version in ("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0")}
+RELEASES = {version: commit_of(version) for version in releases_since("0.2.0")}
 WITHOUT_CA = ("0.2.0", "0.3.0")
 CONFIG = "/etc/shoal/shoal.toml"
 GLOBAL_SERVER = "/etc/systemd/resolved.conf.d/shoal.conf"

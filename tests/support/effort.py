@@ -39,3 +39,8 @@ def _mark_cases(cases, mark):
 def long_except(cases, *quick):
     """Return all `cases`, marked as `long` unless they are among `quick`."""
     return [*quick, *long_cases(*(case for case in cases if case not in quick))]
+
+
+def long_except_last(count, cases):
+    """Return all `cases`, marked as `long` except the last `count`. A list that grows then costs CI no more time."""
+    return [*long_cases(*cases[:-count]), *cases[-count:]]

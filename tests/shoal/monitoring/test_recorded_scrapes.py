@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from shoal.benchmarks.release import commit_of, is_in_history
+from shoal.benchmarks.release import commit_of, is_in_history, releases_since
 from tests.clients.client_process import find_program
 from tests.shoal.monitoring.elastic_outages import ELASTIC_OUTAGES
 from tests.shoal.monitoring.outages import OUTAGES, Alert, Outage
@@ -16,7 +16,7 @@ from tools.pages.metrics_page import RULES
 
 pytestmark = pytest.mark.slow
 
-RELEASES = ("0.6.0", "0.7.0", "0.8.0")
+RELEASES = releases_since("0.6.0")
 """The last release whose rules derive their own verdicts instead of reading the agents', and the releases since."""
 EVALUATION_S = 15
 FIRING = 'ALERTS{alertstate="firing"}'
