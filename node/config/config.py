@@ -15,7 +15,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, TypedDict, Unpack
 
 from shoal.node.config.parse import ConfigError, read_value
-from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Kind, Setting, show_value
+from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, DEFAULT_HTTP_PORT, Group, Kind, Setting, show_value
 from shoal.node.config.secret_text import guard_path
 from shoal.node.config.seed_source import mask_seed
 from shoal.node.config.suggestion import describe_unknown
@@ -199,238 +199,238 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
     """
 
     # fmt: off
-    name: Annotated[str, Setting(Kind.NAME,
+    name: Annotated[str, Setting(Kind.NAME, Group.IDENTITY,
         "Name of this node. It must be unique among live members.",
         "the host name")] = field(default_factory=default_name)
-    bind: Annotated[Address, Setting(Kind.BIND,
+    bind: Annotated[Address, Setting(Kind.BIND, Group.JOINING,
         "Address or interface name to listen on for gossip, over both UDP and TCP. Port 0 picks a free "
         "port. On an IPv6-only host, or with an IPv6 --advertise, the default is [::]:7946.")] = DEFAULT_BIND
-    advertise: Annotated[Address | None, Setting(Kind.BIND,
+    advertise: Annotated[Address | None, Setting(Kind.BIND, Group.JOINING,
         "Address that other members use to reach this node, for example behind NAT, or an interface name. Port 0 means "
         "the bound port.",
         "the bound address")] = None
-    http: Annotated[Address | None, Setting(Kind.LISTENER,
+    http: Annotated[Address | None, Setting(Kind.LISTENER, Group.HTTP,
         "Address to serve the native API, Nomad's API and the dashboard on. Separate several with commas.",
         has_several_addresses=True)] = DEFAULT_HTTP
     """The first address. `addresses` returns them all, as it does for `consul_http` and `dns`."""
-    consul_http: Annotated[Address | None, Setting(Kind.LISTENER,
+    consul_http: Annotated[Address | None, Setting(Kind.LISTENER, Group.HTTP,
         "Address to serve Consul's API on, along with the native API. Separate several with commas.",
         has_several_addresses=True)] = None
-    rpc: Annotated[Address | None, Setting(Kind.LISTENER,
+    rpc: Annotated[Address | None, Setting(Kind.LISTENER, Group.RPC,
         "Address to serve Serf's RPC on, for the `serf` command and Serf's client libraries.")] = None
-    rpc_auth_file: Annotated[Path | None, Setting(Kind.PATH,
+    rpc_auth_file: Annotated[Path | None, Setting(Kind.PATH, Group.RPC,
         "File with the secret that RPC clients must send. Required with --acl or a non-loopback --rpc address. Without "
         "it, any local user can control the node through the RPC.")] = None
-    dns: Annotated[Address | None, Setting(Kind.LISTENER,
+    dns: Annotated[Address | None, Setting(Kind.LISTENER, Group.DNS,
         "Address to serve DNS on, over both UDP and TCP, for names such as web.service.consul. Separate several with "
         "commas.", has_several_addresses=True)] = None
-    dns_allow_open: Annotated[bool, Setting(Kind.FLAG,
+    dns_allow_open: Annotated[bool, Setting(Kind.FLAG, Group.DNS,
         "Allow DNS to listen on a non-loopback address. DNS queries carry no token, even with --acl.")] = False
-    dns_domains: Annotated[tuple[str, ...], Setting(Kind.DOMAINS,
+    dns_domains: Annotated[tuple[str, ...], Setting(Kind.DOMAINS, Group.DNS,
         "Domain to answer DNS queries for. Reverse lookups use the first one. Repeatable.",
         flag_name="dns_domain")] = DEFAULT_DOMAINS
     """In lower case, without the trailing dot."""
-    dns_node_ttl: Annotated[float, Setting(Kind.TTL,
+    dns_node_ttl: Annotated[float, Setting(Kind.TTL, Group.DNS,
         "How long resolvers may cache the DNS records of nodes.", "0s")] = 0.0
-    dns_service_ttls: Annotated[tuple[str, ...], Setting(Kind.TTLS,
+    dns_service_ttls: Annotated[tuple[str, ...], Setting(Kind.TTLS, Group.DNS,
         "How long resolvers may cache the DNS records of a service, such as web=5s. A name that ends in `*` is a "
         "prefix. An exact name wins, then the longest prefix. Repeatable.", "0s", "dns_service_ttl")] = ()
-    dns_negative_ttl: Annotated[float, Setting(Kind.TTL,
+    dns_negative_ttl: Annotated[float, Setting(Kind.TTL, Group.DNS,
         "How long resolvers may cache that a DNS name or record does not exist.", "0s")] = 0.0
-    dns_only_passing: Annotated[bool, Setting(Kind.FLAG,
+    dns_only_passing: Annotated[bool, Setting(Kind.FLAG, Group.DNS,
         "Omit instances with a warning from DNS responses, as well as critical ones.")] = False
-    dns_a_record_limit: Annotated[int, Setting(Kind.COUNT,
+    dns_a_record_limit: Annotated[int, Setting(Kind.COUNT, Group.DNS,
         "Maximum number of A or AAAA records in the DNS answer for a service. 0 means no limit.", "0")] = 0
-    dns_truncate: Annotated[bool, Setting(Kind.FLAG,
+    dns_truncate: Annotated[bool, Setting(Kind.FLAG, Group.DNS,
         "Set the TC flag on a DNS response that omits records for lack of space, so that clients retry over TCP.",
         )] = True
-    dns_recursors: Annotated[tuple[str, ...], Setting(Kind.SERVERS,
+    dns_recursors: Annotated[tuple[str, ...], Setting(Kind.SERVERS, Group.DNS,
         "DNS server to forward outside names to, and to complete CNAMEs that lead to one. The default port is 53. "
         "Repeatable; servers are tried in order.", flag_name="dns_recursor")] = ()
     """As IP:PORT."""
-    dns_recursion_networks: Annotated[tuple[str, ...], Setting(Kind.NETWORKS,
+    dns_recursion_networks: Annotated[tuple[str, ...], Setting(Kind.NETWORKS, Group.DNS,
         "Network whose clients may look up outside names through --dns-recursor. Loopback clients always may. "
         "Repeatable.", flag_name="dns_recursion_network")] = ()
-    join: Annotated[tuple[str, ...], Setting(Kind.SEEDS,
+    join: Annotated[tuple[str, ...], Setting(Kind.SEEDS, Group.JOINING,
         "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
         "srv+NAME reads the addresses from SRV records, file:PATH from a file, and exec:COMMAND from the output of a "
         "shell command. Repeatable.")] = ()
-    join_required: Annotated[bool, Setting(Kind.FLAG,
+    join_required: Annotated[bool, Setting(Kind.FLAG, Group.JOINING,
         "After each start, stay unready until another member responds, unless the seeds lead only to this node. For "
         "seeds that list only running nodes, such as a Kubernetes headless Service.")] = False
-    join_token: Annotated[str | None, Setting(Kind.SECRET,
+    join_token: Annotated[str | None, Setting(Kind.SECRET, Group.JOINING,
         "Token from `shoal join-token create`. The node fetches the cluster keys, the license and the shared settings "
         "from its issuer, and joins. A member ignores it.")] = field(default=None, repr=False)
-    join_token_file: Annotated[Path | None, Setting(Kind.PATH,
+    join_token_file: Annotated[Path | None, Setting(Kind.PATH, Group.JOINING,
         "File with a join token. Unlike a flag, it is not visible to other users of the host.")] = None
-    discover: Annotated[str | None, Setting(Kind.NAME,
+    discover: Annotated[str | None, Setting(Kind.NAME, Group.JOINING,
         "Find seeds by mDNS: join the nodes on the local network that use the same name. The cluster key is still "
         "required. Needs the `discover` extra.")] = None
-    data_dir: Annotated[Path, Setting(Kind.PATH,
+    data_dir: Annotated[Path, Setting(Kind.PATH, Group.IDENTITY,
         "Directory for the node's identity, keys and state. Each node needs its own.",
         "$XDG_DATA_HOME/shoal, else ~/.local/share/shoal")]
-    key_file: Annotated[Path | None, Setting(Kind.PATH,
+    key_file: Annotated[Path | None, Setting(Kind.PATH, Group.SECURITY,
         "Cluster key file, created by `shoal keys new`. Nodes that share it belong to the same cluster.",
         "the keyring in the data directory")] = None
-    license: Annotated[Path | None, Setting(Kind.PATH,
+    license: Annotated[Path | None, Setting(Kind.PATH, Group.SECURITY,
         "License file. All members must use the same license.", "the open license", is_reloaded=True)] = None
-    license_issuers: Annotated[tuple[str, ...], Setting(Kind.KEYS,
+    license_issuers: Annotated[tuple[str, ...], Setting(Kind.KEYS, Group.SECURITY,
         "Accept only licenses signed with this public key, which `shoal license issue` prints. Repeatable.",
         "any issuer", "license_issuer", is_reloaded=True)] = ()
-    revocation_operator_key: Annotated[str | None, Setting(Kind.KEY,
+    revocation_operator_key: Annotated[str | None, Setting(Kind.KEY, Group.SECURITY,
         "Public key from `shoal keys operator`. If set, revocations, reinstatements and cluster key changes must be"
         " signed with the operator key.")] = None
-    profile: Annotated[ProfileName, Setting(Kind.PROFILE,
+    profile: Annotated[ProfileName, Setting(Kind.PROFILE, Group.DETECTION,
         "Timing profile for failure detection and gossip. Use the same one on all members.")] = "lan"
-    protocol: Annotated[int, Setting(Kind.PROTOCOL,
+    protocol: Annotated[int, Setting(Kind.PROTOCOL, Group.JOINING,
         "Highest protocol version to use. Features of a newer version stay disabled until all members use it.",
         )] = PROTOCOL.highest
-    tags: Annotated[Mapping[str, str], Setting(Kind.TAGS,
+    tags: Annotated[Mapping[str, str], Setting(Kind.TAGS, Group.IDENTITY,
         "Key-value tag that all members can see. Repeatable; in TOML, use a table.",
         "none", "tag", is_reloaded=True)] = field(default_factory=lambda: MappingProxyType({}))
     """The user's tags. `record_tags` adds `region` and `dc`."""
-    region: Annotated[str, Setting(Kind.PLACE,
+    region: Annotated[str, Setting(Kind.PLACE, Group.IDENTITY,
         "Region that the Nomad API reports for this node.")] = "global"
-    datacenter: Annotated[str, Setting(Kind.PLACE,
+    datacenter: Annotated[str, Setting(Kind.PLACE, Group.IDENTITY,
         "Datacenter that this node belongs to.")] = "dc1"
-    failover_datacenters: Annotated[tuple[str, ...], Setting(Kind.PLACES,
+    failover_datacenters: Annotated[tuple[str, ...], Setting(Kind.PLACES, Group.DNS,
         "Datacenters that SERVICE.query.consul and other failover lookups try after this node's, in order. "
         "Separate them with commas. To turn failover off, list only this node's.",
         default="all, nearest first")] = ()
-    display_name: Annotated[str, Setting(Kind.TEXT,
+    display_name: Annotated[str, Setting(Kind.TEXT, Group.IDENTITY,
         "Human-readable name, up to 128 characters.")] = ""
-    acl: Annotated[bool, Setting(Kind.FLAG,
+    acl: Annotated[bool, Setting(Kind.FLAG, Group.SECURITY,
         "Require a token with the appropriate scope for most HTTP requests. See `shoal token`.")] = False
-    loopback_reads: Annotated[bool, Setting(Kind.FLAG,
+    loopback_reads: Annotated[bool, Setting(Kind.FLAG, Group.SECURITY,
         "With --acl, let clients that connect from a loopback address read nodes, services and health without a "
         "token.")] = False
-    cluster_tokens: Annotated[bool, Setting(Kind.FLAG,
+    cluster_tokens: Annotated[bool, Setting(Kind.FLAG, Group.SECURITY,
         "Accept API tokens that are signed with the operator key, and so are valid on every node. See `shoal token "
         "create --cluster`.")] = False
-    join_requires_token: Annotated[bool, Setting(Kind.FLAG,
+    join_requires_token: Annotated[bool, Setting(Kind.FLAG, Group.JOINING,
         "With --acl, require a token with the agent:write scope for /v1/agent/join, which Nomad leaves open.")] = False
-    http_allow_open: Annotated[bool, Setting(Kind.FLAG,
+    http_allow_open: Annotated[bool, Setting(Kind.FLAG, Group.HTTP,
         "Allow HTTP to listen on a non-loopback address without --acl.")] = False
-    http_allowed_hosts: Annotated[tuple[str, ...], Setting(Kind.HOSTS,
+    http_allowed_hosts: Annotated[tuple[str, ...], Setting(Kind.HOSTS, Group.HTTP,
         "DNS name to accept in the Host header; a leading `*.` matches any one label. IP addresses and localhost are "
         "always accepted. Repeatable.",
         flag_name="http_allowed_host")] = ()
     """In lower case."""
-    http_tls_ca: Annotated[Path | None, Setting(Kind.PATH,
+    http_tls_ca: Annotated[Path | None, Setting(Kind.PATH, Group.HTTP,
         "Certificate of the cluster's CA, from `shoal init --tls`. Setting it enables HTTPS with a certificate that "
         "renews itself, unless --http-tls-cert is set.", "the CA from the join token, if any")] = None
-    http_tls_cert: Annotated[Path | None, Setting(Kind.PATH,
+    http_tls_cert: Annotated[Path | None, Setting(Kind.PATH, Group.HTTP,
         "Certificate chain (PEM). Setting it enables HTTPS.", is_reloaded=True)] = None
-    http_tls_key: Annotated[Path | None, Setting(Kind.PATH,
+    http_tls_key: Annotated[Path | None, Setting(Kind.PATH, Group.HTTP,
         "Private key (PEM) for the HTTPS certificate. Under systemd, a new key that only root can read needs a "
         "restart.", is_reloaded=True)] = None
-    http_tls_client_ca: Annotated[Path | None, Setting(Kind.PATH,
+    http_tls_client_ca: Annotated[Path | None, Setting(Kind.PATH, Group.HTTP,
         "CA certificates (PEM). If set, clients must present a certificate signed by one of them.",
         is_reloaded=True)] = None
-    http_tls_min_version: Annotated[TlsVersion, Setting(Kind.TLS_VERSION,
+    http_tls_min_version: Annotated[TlsVersion, Setting(Kind.TLS_VERSION, Group.HTTP,
         "Minimum TLS version for HTTPS.", is_reloaded=True)] = "1.2"
-    loopback_plaintext: Annotated[bool, Setting(Kind.FLAG,
+    loopback_plaintext: Annotated[bool, Setting(Kind.FLAG, Group.SECURITY,
         "With TLS, let clients that connect from a loopback address use plain HTTP too, on any listener.")] = False
-    http_server: Annotated[HttpServer, Setting(Kind.HTTP_SERVER,
+    http_server: Annotated[HttpServer, Setting(Kind.HTTP_SERVER, Group.HTTP,
         "HTTP server to use. h11 is the faster one; hypercorn also speaks HTTP/2.")] = "h11"
-    offer_metrics: Annotated[bool, Setting(Kind.FLAG,
+    offer_metrics: Annotated[bool, Setting(Kind.FLAG, Group.MONITORING,
         "Register the node's HTTP port as the service `shoal`, so that Prometheus can discover all nodes from any "
         "one of them.")] = False
-    metrics_per_member: Annotated[bool, Setting(Kind.FLAG,
+    metrics_per_member: Annotated[bool, Setting(Kind.FLAG, Group.MONITORING,
         "Export a round-trip time series for each member in /metrics.")] = False
-    enable_script_checks: Annotated[bool, Setting(Kind.FLAG,
+    enable_script_checks: Annotated[bool, Setting(Kind.FLAG, Group.CHECKS,
         "Allow checks that run commands on this host or in containers. Anyone who can register a check can then run"
         " arbitrary commands, so prefer --enable-local-script-checks.")] = False
-    enable_local_script_checks: Annotated[bool, Setting(Kind.FLAG,
+    enable_local_script_checks: Annotated[bool, Setting(Kind.FLAG, Group.CHECKS,
         "Allow checks that run commands, but only those in the agent's configuration files. Clients of the HTTP APIs "
         "cannot register one.")] = False
-    check_update_interval: Annotated[float, Setting(Kind.GRACE,
+    check_update_interval: Annotated[float, Setting(Kind.GRACE, Group.CHECKS,
         "How often other members are told of a change in only the output of a passing check. 0 means every 10 s, as "
         "for a failing check.", is_long=True)] = 300.0
     """Seconds."""
-    check_tls_ca: Annotated[Path | None, Setting(Kind.PATH,
+    check_tls_ca: Annotated[Path | None, Setting(Kind.PATH, Group.CHECKS,
         "CA certificates (PEM) that health checks trust, in addition to the system's.", is_reloaded=True)] = None
-    check_tls_cert: Annotated[Path | None, Setting(Kind.PATH,
+    check_tls_cert: Annotated[Path | None, Setting(Kind.PATH, Group.CHECKS,
         "Client certificate chain (PEM) that health checks present to a service that asks for one.",
         is_reloaded=True)] = None
-    check_tls_key: Annotated[Path | None, Setting(Kind.PATH,
+    check_tls_key: Annotated[Path | None, Setting(Kind.PATH, Group.CHECKS,
         "Private key (PEM) for --check-tls-cert. Under systemd, a new key that only root can read needs a restart.",
         is_reloaded=True)] = None
-    event_handlers: Annotated[tuple[str, ...], Setting(Kind.HANDLERS,
+    event_handlers: Annotated[tuple[str, ...], Setting(Kind.HANDLERS, Group.MONITORING,
         "Shell command or URL that the agent runs for events, as [FILTER=]SCRIPT, for example "
         "user:deploy=./deploy.sh. Repeatable; in the variable, write one per line. See `shoal handlers`.",
         flag_name="event_handler", is_reloaded=True)] = ()
-    journal_max_age: Annotated[float, Setting(Kind.DURATION,
+    journal_max_age: Annotated[float, Setting(Kind.DURATION, Group.MONITORING,
         "How long to keep the entries that `shoal history` shows.", "7d", is_reloaded=True)] = 7 * DAY_S
     """Seconds."""
-    journal_max_size: Annotated[int, Setting(Kind.SIZE,
+    journal_max_size: Annotated[int, Setting(Kind.SIZE, Group.MONITORING,
         "Disk space for `shoal history`. Each kind of entry has its own share, and drops its oldest entries first.",
         is_reloaded=True)] = 32 << 20
     """Bytes."""
-    log_level: Annotated[LogLevel, Setting(Kind.LEVEL,
+    log_level: Annotated[LogLevel, Setting(Kind.LEVEL, Group.MONITORING,
         "Minimum level to log: debug, info, warning or error.", is_reloaded=True)] = "info"
-    log_json: Annotated[bool, Setting(Kind.FLAG,
+    log_json: Annotated[bool, Setting(Kind.FLAG, Group.MONITORING,
         "Write the log as JSON, one object per line.")] = False
-    leave_on_terminate: Annotated[bool, Setting(Kind.FLAG,
+    leave_on_terminate: Annotated[bool, Setting(Kind.FLAG, Group.LIFECYCLE,
         "Leave the cluster gracefully on SIGTERM, as on SIGINT.")] = False
-    rejoin_after_leave: Annotated[bool, Setting(Kind.FLAG,
+    rejoin_after_leave: Annotated[bool, Setting(Kind.FLAG, Group.LIFECYCLE,
         "When restarted after a graceful leave, rejoin through remembered peers, even without --join.")] = False
-    stay_out: Annotated[bool, Setting(Kind.FLAG,
+    stay_out: Annotated[bool, Setting(Kind.FLAG, Group.LIFECYCLE,
         "When restarted after a graceful leave, stay out of the cluster until `shoal join`, `shoal peers add` or a "
         "new join token brings the node back. Overrides --join and --rejoin-after-leave. Under systemd, the variable "
         "is ignored if --rejoin-after-leave or --leave-on-terminate is on.")] = False
-    reap_after: Annotated[float, Setting(Kind.DURATION,
+    reap_after: Annotated[float, Setting(Kind.DURATION, Group.LIFECYCLE,
         "How long failed and left members stay on the member list.")] = DAY_S
     """Seconds."""
-    lha_probe: Annotated[bool, Setting(Kind.FLAG,
+    lha_probe: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Lifeguard: probe less often and wait longer for acks while this node seems to be unhealthy.")] = True
-    lha_suspicion: Annotated[bool, Setting(Kind.FLAG,
+    lha_suspicion: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Lifeguard: start with a long suspicion timeout, and shorten it as other members confirm the suspicion.",
         )] = True
-    buddy: Annotated[bool, Setting(Kind.FLAG,
+    buddy: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Lifeguard: when pinging a suspect, tell it that it is suspected, so that it can refute immediately.")] = True
-    stream_fallback: Annotated[bool, Setting(Kind.FLAG,
+    stream_fallback: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Also probe over TCP when a UDP ping gets no response.")] = True
-    coordinates: Annotated[bool, Setting(Kind.FLAG,
+    coordinates: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Compute network coordinates from probe round-trip times, to estimate the latency between members.")] = True
-    final_probe: Annotated[bool, Setting(Kind.FLAG,
+    final_probe: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Probe a suspect one last time before declaring it failed.")] = True
-    corroborate: Annotated[bool, Setting(Kind.FLAG,
+    corroborate: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Probe a member when another node suspects it, and shorten the suspicion timeout to --restart-grace if its "
         "port refuses connections, or to --host-timeout if its host is silent.")] = True
-    piggyback_probe: Annotated[bool, Setting(Kind.FLAG,
+    piggyback_probe: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "When responding to a ping, also send this node's next probe if it is due soon. This reduces idle CPU use.",
         )] = True
-    watch_connections: Annotated[bool, Setting(Kind.FLAG,
+    watch_connections: Annotated[bool, Setting(Kind.FLAG, Group.DETECTION,
         "Keep idle TCP connections to two members, and probe one as soon as its connection closes. This detects a "
         "crashed process immediately.")] = True
-    restart_grace: Annotated[float | None, Setting(Kind.GRACE,
+    restart_grace: Annotated[float | None, Setting(Kind.GRACE, Group.DETECTION,
         "How long a member whose port refuses connections may take to restart before it is declared failed, up to "
         "10m. 0 gives the fastest failover. Use the same value on all members.",
         "3s; 2s with --profile local, 15s with wan")] = None
     """Seconds. None selects the profile's default."""
-    host_timeout: Annotated[float | None, Setting(Kind.GRACE,
+    host_timeout: Annotated[float | None, Setting(Kind.GRACE, Group.DETECTION,
         "How long a suspect whose host does not respond at all has before it is declared failed, up to 10m. Raise it "
         "to tolerate longer network outages. Use the same value on all members.",
         "4s; 3s with --profile local, 30s with wan")] = None
     """Seconds. None selects the profile's default."""
-    link_timeout: Annotated[float | None, Setting(Kind.GRACE,
+    link_timeout: Annotated[float | None, Setting(Kind.GRACE, Group.DETECTION,
         "How long the link to another datacenter may be down before its members are declared failed, up to 10m. A "
         "host that its own datacenter cannot reach either still gets --host-timeout. Use the same value on all "
         "members.",
         "the host timeout")] = None
     """Seconds. None treats a broken link like a dead host."""
-    isolation_grace: Annotated[float | None, Setting(Kind.GRACE,
+    isolation_grace: Annotated[float | None, Setting(Kind.GRACE, Group.DETECTION,
         "How long a node that is alone for no known reason fails lists of services, so that a load balancer keeps its "
         "routes. It gets no new ones during that time. 0 fails over at once.",
         "45s; 225s with --profile wan", is_long=True)] = None
     """Seconds. None selects the profile's default."""
-    stop_grace: Annotated[float, Setting(Kind.GRACE,
+    stop_grace: Annotated[float, Setting(Kind.GRACE, Group.LIFECYCLE,
         "On SIGTERM, announce that this node will be back within this time, up to 10m. Until then, members keep it "
         "alive and list its services. It is at least --restart-grace; 0 announces nothing.")] = 10.0
     """Seconds. An embedded node announces it only in `announce_restart`."""
-    ephemeral: Annotated[bool, Setting(Kind.FLAG,
+    ephemeral: Annotated[bool, Setting(Kind.FLAG, Group.LIFECYCLE,
         "This host may disappear without notice, as a spot instance does. Its failure raises no alert unless it takes "
         "a service's last instance or a whole datacenter with it, and it is forgotten after five minutes.")] = False
     """A temporary node implies it."""

@@ -7,7 +7,7 @@ import click
 
 from shoal.node.config.config import ALIASES, BY_KEY, RENAMED, SETTINGS
 from shoal.node.config.load import CONFIG_VARIABLE, DIRECTORY_VARIABLE
-from shoal.node.config.schema import GROUPS, MANY, Kind, Setting
+from shoal.node.config.schema import MANY, Group, Kind, Setting
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -29,14 +29,15 @@ class SettingsCommand(click.Command):
 
     def option_sections(self, ctx: click.Context) -> dict[str, list[tuple[str, str]]]:
         """Return the help records of each nonempty section."""
-        sections: dict[str, list[tuple[str, str]]] = {name: [] for name in ("Options", *GROUPS)}
+        headings = ["Options", *(group.value for group in Group)]
+        sections: dict[str, list[tuple[str, str]]] = {heading: [] for heading in headings}
         for parameter in self.get_params(ctx):
             record = parameter.get_help_record(ctx)
             setting = BY_KEY.get(parameter.name or "")
             if setting is not None and setting.kind is Kind.FLAG and record is not None:
                 record = f"--[no-]{setting.flag.removeprefix('--')}", record[1]
             if record is not None:
-                sections["Options" if setting is None else setting.group].append(record)
+                sections["Options" if setting is None else setting.group.value].append(record)
         return {name: records for name, records in sections.items() if records}
 
 

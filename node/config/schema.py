@@ -65,22 +65,20 @@ MANY = frozenset({
 })  # fmt: skip
 """Kinds whose flag is repeatable, and whose environment variable is a list: of lines for handlers, else with commas."""
 
-GROUPS = {
-    "Identify the node": ("name", "display_name", "region", "datacenter", "tags", "data_dir"),
-    "Join a cluster": ("bind", "advertise", "join", "discover", "protocol"),
-    "Secure the cluster": ("key", "license", "revocation", "acl", "loopback", "cluster_tokens"),
-    "Run health checks": ("enable_script_checks", "enable_local_script_checks", "check"),
-    "Serve HTTP": ("http", "consul_http"),
-    "Serve DNS": ("dns", "failover"),
-    "Serve Serf's RPC": ("rpc",),
-    "Monitor and handle events": ("log", "journal", "offer_metrics", "metrics", "event_handlers"),
-    "Stop and restart": ("leave", "rejoin", "stay_out", "reap", "stop_grace", "ephemeral"),
-    "Tune failure detection": (
-        "profile", "lha", "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe",
-        "watch_connections", "restart_grace", "host_timeout", "link_timeout", "isolation_grace",
-    ),
-}  # fmt: skip
-"""The sections of --help, with the key prefixes of their settings."""
+
+class Group(Enum):
+    """A section of `shoal agent --help` and of its man page, in order. Each value is the heading."""
+
+    IDENTITY = "Identify the node"
+    JOINING = "Join a cluster"
+    SECURITY = "Secure the cluster"
+    CHECKS = "Run health checks"
+    HTTP = "Serve HTTP"
+    DNS = "Serve DNS"
+    RPC = "Serve Serf's RPC"
+    MONITORING = "Monitor and handle events"
+    LIFECYCLE = "Stop and restart"
+    DETECTION = "Tune failure detection"
 
 
 def show_value(kind: Kind, value: object) -> str:
@@ -127,6 +125,7 @@ class Setting:
     """A setting's type and documentation. The names of its flag and variable are derived from `key`."""
 
     kind: Kind
+    group: Group
     meaning: str
     default: str = ""
     """The default as shown in --help and docs/settings.md. If empty, it is derived from the field's default."""
@@ -148,9 +147,3 @@ class Setting:
     @property
     def variable(self) -> str:
         return "SHOAL_" + self.key.upper()
-
-    @property
-    def group(self) -> str:
-        """The section of --help."""
-        found = (name for name, starts in GROUPS.items() if any(f"{self.key}_".startswith(f"{one}_") for one in starts))
-        return next(found)

@@ -15,7 +15,7 @@ from shoal.node.config.files import FILE_SIZE_MAX
 from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load, load_config
 from shoal.node.config.parse import ConfigError, parse_duration
-from shoal.node.config.schema import GROUPS, Kind
+from shoal.node.config.schema import Group, Kind
 from shoal.protocol.address import Address
 from tools.pages.reference import settings_table
 
@@ -226,11 +226,11 @@ def test_help_lists_each_setting_once_in_its_section() -> None:
 
     pages = agent.get_help(click.Context(agent)).split("\n\n")
     sections = {page.partition(":")[0]: page for page in pages if ":\n" in page}
-    assert list(sections) == ["Options", *GROUPS]
+    assert list(sections) == ["Options", *(group.value for group in Group)]
     for setting in SETTINGS:
         name = setting.flag.removeprefix("--")
         holders = [title for title, page in sections.items() if re.search(rf"\n  --(\[no-\])?{name}\b(?!-)", page)]
-        assert holders == [setting.group], setting.key
+        assert holders == [setting.group.value], setting.key
 
 
 @given(st.integers(0, 1000), st.integers(0, 59), st.integers(0, 59))
