@@ -16,7 +16,7 @@ from shoal.node.journal.entry import AGENT, CHECK, MEMBER, SERVICE, Entry, Obser
 from shoal.node.journal.evidence import summarize
 from shoal.node.journal.journal import Journal
 from shoal.node.runtime.host import wall_time
-from shoal.node.services.losses import REAPED_NOTE, Losses
+from shoal.node.services.losses import REAPED_NOTE, ServiceLosses
 from shoal.node.storage.services import Edit
 from shoal.node.transport.driver import Driver, MembersChanged, Rejected
 from shoal.node.view.completeness import Completeness
@@ -66,7 +66,7 @@ class Recorder:
         driver: Driver,
         members: MemberList,
         completeness: Completeness,
-        losses: Losses,
+        losses: ServiceLosses,
         unix_time: Callable[[float], float],
         find_reason: Callable[[Check], str],
     ) -> None:

@@ -22,7 +22,7 @@ from shoal.node.services.external.entries import ExternalEntries
 from shoal.node.services.external.horizons import Horizons
 from shoal.node.services.external.multi_site import MultiSite
 from shoal.node.services.listings import Listings, NodeFacts
-from shoal.node.services.losses import Losses
+from shoal.node.services.losses import ServiceLosses
 from shoal.node.services.node_list import NodeList
 from shoal.node.services.removal_queue import Removal, RemovalQueue
 from shoal.node.services.topic_index import SERVICES
@@ -79,7 +79,7 @@ class Catalog:
         self.multi_site = MultiSite()
         self.nodes = NodeList(membership, self.listings, self.external, self._supervisor)
         self.expectations = Expectations(self._handle_expectation)
-        self.losses = Losses(membership, self.listings, self.expectations.ignores)
+        self.losses = ServiceLosses(membership, self.listings, self.expectations.ignores)
         self.records: tuple[PlainStore[Any], ...] = (
             self.external.horizons,
             self.multi_site,

@@ -27,7 +27,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from shoal.node.clock import unix_ms
-from shoal.node.services.losses import Losses, loss_on
+from shoal.node.services.losses import ServiceLosses, loss_on
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.completeness import Completeness
 from shoal.node.view.member_list import MemberList
@@ -53,7 +53,7 @@ class LossGuesses:
     def __init__(
         self,
         driver: Driver,
-        losses: Losses,
+        losses: ServiceLosses,
         members: MemberList,
         completeness: Completeness,
         witnesses: Witnesses,

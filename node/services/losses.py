@@ -49,7 +49,7 @@ from shoal.protocol.ulid import MemberId
 REAPED_NOTE = "its check stayed critical"
 
 
-class Losses:
+class ServiceLosses:
     """Keeps the records in step with the reapings, the leaves on an error, and the failures of ephemeral members."""
 
     def __init__(self, membership: Membership, listings: Listings, is_ignored: Callable[[str], bool]) -> None:

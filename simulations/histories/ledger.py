@@ -7,7 +7,7 @@ from shoal.simulations.histories import bounds
 from shoal.simulations.histories.conditions import ConditionsLog
 from shoal.simulations.histories.copies import Copies
 from shoal.simulations.histories.expectations import Expectations
-from shoal.simulations.histories.losses import Losses
+from shoal.simulations.histories.losses import LargeLosses
 from shoal.simulations.histories.observer import Observer, Run
 from shoal.simulations.histories.outages import Outages
 from shoal.simulations.histories.truth import Member, State, Truth
@@ -20,7 +20,7 @@ class Ledger:
     def __init__(self, truth: Truth) -> None:
         self.truth = truth
         self.nodes: dict[Member, Observer] = {}
-        self.losses: dict[Member, Losses] = {}
+        self.losses: dict[Member, LargeLosses] = {}
         self.conditions = ConditionsLog(truth, self.nodes)
         self.copies = Copies(truth, self.conditions)
         self.expectations = Expectations(truth)
@@ -119,7 +119,7 @@ class Ledger:
         member.announced_until = -inf
         node.run = Run(is_new=not node.was_in_cluster, follows_leave=member.has_left)
         member.has_left = False
-        self.losses[member] = Losses(node, self.truth, self.losses.get(member))
+        self.losses[member] = LargeLosses(node, self.truth, self.losses.get(member))
         for other in self.nodes.values():
             other.run.told.discard(member)
 

@@ -12,7 +12,7 @@ from typing import cast
 
 from shoal.protocol.bounded import back_off
 from shoal.protocol.swim.effects import Contact
-from shoal.protocol.swim.members.losses import Losses
+from shoal.protocol.swim.members.losses import ContactLosses
 from shoal.protocol.swim.timers import Timer, TimerQueue
 from shoal.protocol.ulid import MemberId
 
@@ -56,7 +56,7 @@ class AddressBook:
         self._failed_at: dict[MemberId, float] = {}
         self._due = TimerQueue()
         """The next retry of each contact."""
-        self._losses = Losses(probe_interval_s)
+        self._losses = ContactLosses(probe_interval_s)
         self._queue = TimerQueue()
         """Contacts that are due, by their finish time in weighted fair queueing."""
         self._virtual_time = 0.0

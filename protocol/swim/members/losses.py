@@ -31,7 +31,7 @@ SMALL_SIZE_MAX = 16
 """A larger loss gets a smaller share. If it is a partition, many nodes on the other side are retrying too."""
 
 
-class Losses:
+class ContactLosses:
     """The loss of each missing contact. A loss is identified by the time at which it began."""
 
     def __init__(self, probe_interval_s: float) -> None:
