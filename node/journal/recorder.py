@@ -224,8 +224,8 @@ class Recorder:
         member = None if found is None else found.member
 
         # If a member was already accused when this node learned of it, this node only verifies an earlier failure.
-        is_verifying = member is not None and member.listed_accused_incarnation == change.incarnation
-        if is_verifying and kind is ChangeKind.SUSPECT:
+        was_listed_accused = member is not None and member.was_listed_accused(change.incarnation)
+        if was_listed_accused and kind is ChangeKind.SUSPECT:
             return
 
         if member is not None and kind in _GONE.values():
@@ -235,7 +235,7 @@ class Recorder:
 
         was_unreachable = change.id in self._unreachable
         if kind is ChangeKind.FAILED:
-            at, note = self._date_failure(at, change, found, is_verifying=is_verifying)
+            at, note = self._date_failure(at, change, found, was_listed_accused=was_listed_accused)
             text = _TEXTS[kind]
             if doubt := self._doubt_about(change.id):
                 text = "became unreachable"
@@ -261,13 +261,13 @@ class Recorder:
         self._record_member(entry, kind, member, was_unreachable=was_unreachable)
 
     def _date_failure(
-        self, at: float, change: Change, found: ListEntry | None, *, is_verifying: bool
+        self, at: float, change: Change, found: ListEntry | None, *, was_listed_accused: bool
     ) -> tuple[float, str]:
         """Return when a member failed, and a note on how this node knows."""
         if change.evidence is None:  # it happened while this node was away
             has_verdict = found is not None and found.has_verdict
             return at, NOTES[Cause.LISTED_ACCUSED] if has_verdict else _MISSING
-        if is_verifying and found is not None:  # it failed when the cluster first accused it
+        if was_listed_accused and found is not None:  # it failed when the cluster first accused it
             return self._unix_time(found.since), NOTES[Cause.LISTED_ACCUSED]
         return at, change.evidence.note
 

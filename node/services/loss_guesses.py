@@ -82,8 +82,7 @@ class LossGuesses:
         if member is None or not member.record.is_ephemeral:
             return
         # If the member had already failed when this node learned of it, the nodes that saw it fail have decided.
-        has_failed_earlier = member.listed_accused_incarnation == change.incarnation
-        if has_failed_earlier:
+        if member.was_listed_accused(change.incarnation):
             return
         # The guess names the version of the facts that it is based on, so that a node with later facts can disprove it.
         # The version `REMEMBERED` is reserved for guesses that are based only on the journal.

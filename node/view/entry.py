@@ -136,9 +136,9 @@ def combine(member: Member, past: ListEntry | None, reported: Evidence | None = 
     since = member.since
     evidence = _without_known_verdict(member, past)
 
-    arrived_accused = member.listed_accused_incarnation == member.incarnation and status is not Status.ALIVE
-    is_reported_gone = arrived_accused or member.record.has_left
-    failed_before_listed = arrived_accused and member.gone_at < member.first_seen
+    was_listed_accused = member.was_listed_accused(member.incarnation) and status is not Status.ALIVE
+    is_reported_gone = was_listed_accused or member.record.has_left
+    failed_before_listed = was_listed_accused and member.gone_at < member.first_seen
     arrived_left = member.record.has_left and _is_unchanged(member)
 
     if past is not None and is_reported_gone and _has_verdict_on(past, member.incarnation):
@@ -176,13 +176,12 @@ def _has_verdict_on(past: ListEntry, incarnation: int) -> bool:
 
 def _without_known_verdict(member: Member, past: ListEntry | None) -> list[Evidence]:
     """Return this run's evidence, except for entries that only repeat the verdict in `past`."""
-    incarnation = member.listed_accused_incarnation
-    if past is None or not _has_verdict_on(past, incarnation):
+    if past is None or not past.has_verdict or not member.was_listed_accused(past.member.incarnation):
         return list(member.evidence)
 
     def is_news(one: Evidence) -> bool:
         left_after_failing = past.status is Status.FAILED and one.event == ChangeKind.LEAVE.value
-        return one.incarnation != incarnation or left_after_failing
+        return one.incarnation != past.member.incarnation or left_after_failing
 
     return [one for one in member.evidence if is_news(one)]
 

@@ -161,12 +161,10 @@ class MemberList:
         """
         member = self._membership.get(change.id)
         past = self._past.get(change.id)
-        is_verifying = change.cause is Cause.LISTED_ACCUSED or (
-            change.cause is Cause.EXITED
-            and member is not None
-            and member.listed_accused_incarnation == change.incarnation
-        )
-        if not is_verifying:
+        was_listed_accused = change.cause is Cause.LISTED_ACCUSED
+        if change.cause is Cause.EXITED and member is not None:  # this cause takes precedence, and hides the other
+            was_listed_accused = member.was_listed_accused(change.incarnation)
+        if not was_listed_accused:
             return True
         if past is None or (change.kind is ChangeKind.SUSPECT and (member is None or member.entry.eviction)):
             return False

@@ -114,8 +114,8 @@ class Reconnector:
         member = self._context.membership.get(id)
         missing_since = None
         if member is not None:
-            was_seen_alive = member.listed_accused_incarnation != member.incarnation
-            missing_since = None if was_seen_alive else self._stored_absence(member.record)
+            if member.was_listed_accused(member.incarnation):
+                missing_since = self._stored_absence(member.record)
             if missing_since is None:
                 contact = Contact.of(member.record, now - member.first_seen)
                 self._store(replace(contact, missing_s=0.0))

@@ -283,7 +283,7 @@ class FactPublisher:
     def _refresh_tags(self, now: float, owner: MemberId) -> None:
         """Update a member's tags from its fact, and report that if the member has been announced and is live."""
         member = self._context.membership.refresh_tags(owner)
-        if member is not None and member.is_live and member.listed_accused_incarnation != member.incarnation:
+        if member is not None and member.is_live and not member.was_listed_accused(member.incarnation):
             self._context.change(now, ChangeKind.UPDATE, member, by=owner)
 
     # --- incoming facts -------------------------------------------------------------------------

@@ -60,7 +60,7 @@ class Member(ABC):  # snapshots of a member register as a virtual subclass
     failed_incarnation: int = NEVER
     """The incarnation at which this node's suspicion expired."""
     listed_accused_incarnation: int = NEVER
-    """The incarnation at which the member was added as presumed failed, without this node seeing it alive."""
+    """The incarnation at which the member was added as presumed failed. Read it with `was_listed_accused`."""
     claims_name: bool = True
     """Whether the name index currently ranks the member as live. Maintained by Membership."""
     mark: bytes = b""
@@ -111,10 +111,19 @@ class Member(ABC):  # snapshots of a member register as a virtual subclass
             return Status.LEFT if self.entry.eviction else Status.FAILED
         return Status.SUSPECT if self.entry.accusations else Status.ALIVE
 
+    def was_listed_accused(self, incarnation: int) -> bool:
+        """Return whether this node added the member as presumed failed at this incarnation, without seeing it alive.
+
+        No join is announced for such an incarnation, and its failure is old news that this node only verifies. Unlike
+        `listed_accused`, the result stays true after the verdict. It is also true for a new member whose name is in
+        use, but only until the rest of its message has been merged.
+        """
+        return self.listed_accused_incarnation == incarnation
+
     @property
     def listed_accused(self) -> bool:
         """Whether the member was presumed failed when it was added, and this node has not finished checking it."""
-        return self.listed_accused_incarnation == self.record.incarnation and self.status is Status.SUSPECT
+        return self.was_listed_accused(self.entry.record.incarnation) and self.status is Status.SUSPECT
 
     @property
     def serf_status(self) -> Status:
