@@ -7,7 +7,7 @@ Read in this order:
     components          how the components are built; context is the state that they share
     settings, timers    the tunables, and the queue of deadlines
     own_record          this node's record, incarnation and refutations
-    updates             merging claims into the member list; dispatch handles the other messages
+    updates/            merging claims into the member list; dispatch handles the other messages
     fact_inbox          merging the facts that arrive through the relay tree
     reaper              removing members; revocation_handler applies revocations
     standing            whether this node is a newcomer, is a member or has left

@@ -52,7 +52,7 @@ from shoal.protocol.swim.standing import OwnStanding
 from shoal.protocol.swim.stop import StopSequence
 from shoal.protocol.swim.sync.join_check import JoinCheck
 from shoal.protocol.swim.sync.streams import Streams
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates.handler import UpdateHandler
 from shoal.protocol.swim.values.delivery import AdmitMessage, DeliveryError
 from shoal.protocol.ulid import MemberId
 

@@ -152,9 +152,9 @@ def _budgets(node: Node) -> tuple[Budget, ...]:
     engine = node.engine
     updates, local = engine.updates, engine.local
     return (
-        engine.updates._corrections,
-        updates._accusations,
-        updates._records,
+        updates._corrections,
+        updates._filter._accusations,
+        updates._filter._records,
         engine.revocation_handler._budget,
         engine.facts._gossiped,
         engine.facts._synced,

@@ -18,7 +18,7 @@ from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.own_record import ANNOUNCE_FANOUT
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates.handler import UpdateHandler
 from shoal.protocol.swim.values.evidence import Cause, PathResult
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Message

@@ -28,7 +28,7 @@ from shoal.protocol.swim.keys.sharing import KeySharing
 from shoal.protocol.swim.members.member import bounded_age_s
 from shoal.protocol.swim.members.view_hash import DIGEST_SIZE
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, iterate_summaries, position_of
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates.handler import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.claim import encoded_claim_size
 from shoal.protocol.wire.fact import Fact

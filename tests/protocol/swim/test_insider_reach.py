@@ -14,7 +14,7 @@ from shoal.protocol.swim.members.name_index import NameIndex
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.sync.join_check import Candidate
 from shoal.protocol.swim.sync.reasons import SyncReason
-from shoal.protocol.swim.updates import ACCUSATIONS_BURST
+from shoal.protocol.swim.updates.claim_filter import ACCUSATIONS_BURST
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Ack, Claim, Forgotten, Packet, Ping, PingReq
 from shoal.protocol.wire.statement import Process

@@ -4,7 +4,7 @@ import pytest
 
 from shoal.protocol.swim.effects import PersistPresence
 from shoal.protocol.swim.leave import LeaveSequence
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates.handler import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Accusation

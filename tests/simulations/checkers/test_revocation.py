@@ -9,7 +9,7 @@ from shoal.protocol.swim.members.revocations import Revocations
 from shoal.protocol.swim.reaper import Reaper
 from shoal.protocol.swim.revocation_handler import RevocationHandler
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates.new_record import RecordHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Record, Revocation
@@ -99,9 +99,9 @@ def test_revocations_may_be_dropped_beyond_their_bound(monkeypatch: pytest.Monke
 
 
 def test_removed_with_cause_reports_an_engine_that_drops_a_live_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    handle_news = UpdateHandler._handle_record
+    handle_news = RecordHandler.handle
 
-    def drop(self: UpdateHandler, now: float, member: object, applied: object, claim: Claim) -> None:
+    def drop(self: RecordHandler, now: float, member: object, applied: object, claim: Claim) -> None:
         handle_news(self, now, member, applied, claim)  # type: ignore[arg-type]
         record = claim.statement
         row = self._context.membership.get(record.id) if isinstance(record, Record) and record.tags else None
@@ -109,7 +109,7 @@ def test_removed_with_cause_reports_an_engine_that_drops_a_live_member(monkeypat
             self._context.change(now, ChangeKind.REAP, row)
             self._context.membership.drop(row)
 
-    monkeypatch.setattr(UpdateHandler, "_handle_record", drop)
+    monkeypatch.setattr(RecordHandler, "handle", drop)
     harness = CheckerHarness()
     node = harness.nodes[4]
     harness.world.perform(node, "tags", node.engine.set_tags(harness.world.now, {"drop": "me"}, ()))

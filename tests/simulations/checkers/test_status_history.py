@@ -8,7 +8,7 @@ from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.members import membership as membership_module
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.members.merge import MemberState, add_statement
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates.handler import UpdateHandler
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import MemberStatement, Record

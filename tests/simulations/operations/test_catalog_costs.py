@@ -10,7 +10,7 @@ from shoal.node.runtime.host import current_host, running_on
 from shoal.node.transport.connection import StreamConnection
 from shoal.protocol.swim.facts.publisher import FactPublisher
 from shoal.protocol.swim.relay.tree import FactTree
-from shoal.protocol.swim.updates import UpdateHandler
+from shoal.protocol.swim.updates.handler import UpdateHandler
 from shoal.protocol.wire.fact import Fact
 from shoal.simulations.operations import simulated
 

@@ -4,7 +4,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.late_accusations import WAIT_INTERVALS_MAX
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.swim.updates import ACCUSATIONS_BURST
+from shoal.protocol.swim.updates.claim_filter import ACCUSATIONS_BURST
 from shoal.protocol.wire.message import Ack, Claim, Forgotten, Packet, Ping
 from tests.protocol.swim.bench import (
     ACCUSER,
