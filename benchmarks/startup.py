@@ -23,8 +23,8 @@ from tempfile import TemporaryDirectory
 
 import click
 
-from shoal.api.http.server.connection import CACHED_HEAD_SIZE_MAX
 from shoal.api.http.server.connection_limit import allowed_connections
+from shoal.api.http.server.head_cache import CACHED_HEAD_SIZE_MAX
 from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.compare.products.node_process import NodeProcess
 from shoal.benchmarks.figure import Figure, figure, format_figures

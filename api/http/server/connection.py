@@ -2,43 +2,36 @@
 
 The connection's own task runs the app, and the socket is read only when the app calls `receive`, so a plain request
 needs no extra task. Upgrade offers are ignored, as HTTP allows.
-
-**The head cache.** A client that polls sends the same request line and headers every time, byte for byte. Parsing,
-validating and routing them costs more than answering from memory, and always gives the same result. The app therefore
-offers a `Replay` for such a request, which the server stores under the head's bytes. A replay skips Quart but
-still runs the handler and its token check, so the cache never changes a response.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
 import trio
 
-from shoal.api.facade.client_memory import Account, Claim, ClientMemory
+from shoal.api.facade.client_memory import Account, Claim
 from shoal.api.http.pipeline import REPLAY, Replay
 from shoal.api.http.request import ACCOUNT, CLIENT_STATE, ClientState, Request
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Response
-from shoal.api.http.server.connection_limit import Closable, ConnectionLimit
+from shoal.api.http.server.head_cache import CACHED_HEAD_SIZE_MAX, CACHED_HEADS_MAX, CachedHead
+from shoal.api.http.server.listener_state import Listener
 from shoal.api.http.server.malformed import TOO_LARGE, VERSION, describe
 from shoal.api.http.server.request_memory import (
     CONNECTION_SIZE,
     PIECE_COPIES,
     REQUEST_SIZE,
     SMALL_PIECE_SIZE,
-    TLS_SIZE,
     head_memory,
     head_size,
     input_memory,
 )
 from shoal.api.http.server.transport import RECORDS_SIZE_MAX, Disconnected, Transport
-from shoal.api.http.server.wire import encode_head, escape_target, http_date, make_scope, reason_of, wire_headers
+from shoal.api.http.server.wire import encode_head, escape_target, make_scope, reason_of, wire_headers
 from shoal.node.runtime.http_parser import h11, make_server_parser
 from shoal.node.runtime.scheduler import yield_if_busy, yield_now
-from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.bounded import put_bounded
 
 HEAD_SIZE_MAX: Final = 64 << 10
@@ -60,12 +53,6 @@ LINGER_SIZE_MAX: Final = 1 << 20
 JOINED_SIZE_MAX: Final = 32 << 10
 """A larger body is sent separately from its head, so that slow clients do not each hold a copy of it."""
 
-CACHED_HEADS_MAX: Final = 512
-"""A monitoring system sends one distinct head per service."""
-CACHED_HEAD_SIZE_MAX: Final = 2 << 10
-"""A typical head has 300 bytes."""
-CACHED_BODY_SIZE_MAX: Final = 32 << 10
-
 SUPERVISED: Final = (b"/livez", b"/readyz")
 """The only paths served on a reserved connection."""
 OVERLOADED: Final = Response(
@@ -79,61 +66,7 @@ HEAD_TOO_LARGE: Final = Response(TOO_LARGE.format(bound=HEAD_SIZE_MAX).encode(),
 _CLOSE: Final = (b"connection", b"close")
 _DISCONNECT: Final = {"type": "http.disconnect"}
 
-App = Callable[[Any, Any, Any], Awaitable[None]]
-"""An ASGI application."""
-
 _log: Final = logging.getLogger("shoal.http")
-
-
-class _CachedHead:
-    """A request that can be replayed, and the bytes of its last response."""
-
-    __slots__ = ("_date", "_encoded", "_response", "replay", "with_token")
-
-    def __init__(self, replay: Replay, with_token: Request | None = None) -> None:
-        self.replay = replay
-        self.with_token = with_token
-        """The request, if it came on a connection with a valid token."""
-        self._response: Response | None = None
-        self._date = b""
-        self._encoded: tuple[bytes, ...] = ()
-
-    def encode(self, response: Response) -> tuple[bytes, ...]:
-        if len(response.body) > CACHED_BODY_SIZE_MAX:  # not copied, because thousands may request it at once
-            return encode_head(response.status, response.header_list()), response.body
-        date = http_date()
-        if response is not self._response or date is not self._date:
-            self._encoded = (encode_head(response.status, response.header_list()) + response.body,)
-            self._response, self._date = response, date
-        return self._encoded
-
-
-@dataclass(frozen=True, slots=True)
-class Listener:
-    """What the connections of one listener share."""
-
-    app: App
-    scheme: str
-    state: dict[str, Any]
-    """The `state` of every ASGI scope."""
-    limit: ConnectionLimit
-    supervisor: Supervisor
-    memory: ClientMemory
-    has_token: Callable[[Request], bool]
-    heads: dict[tuple[str, bytes], _CachedHead] = field(default_factory=dict)
-    """The head cache, oldest first. A key includes the local IP address, which some responses show."""
-
-    def open_account(self, connection: Closable, size: int) -> AbstractContextManager[Account]:
-        """Claim the memory of a connection that takes `size` bytes without TLS."""
-        if self.scheme == "https":
-            size += TLS_SIZE
-        return self.memory.open_account(size, partial(self.limit.is_idle, connection))
-
-    def look_for_token(self, connection: Closable, account: Account, request: Request) -> None:
-        """Give a connection precedence once one of its requests has a valid token."""
-        if not account.has_token and self.has_token(request):
-            account.record_token()
-            self.limit.record_token(connection)
 
 
 class Connection:
@@ -246,7 +179,7 @@ class Connection:
         with self._account.claim_overhead(REQUEST_SIZE):
             await self.wait_for_disconnect()
 
-    async def _replay(self, cached: _CachedHead) -> bytes:
+    async def _replay(self, cached: CachedHead) -> bytes:
         """Serve a cached head, and return any input that arrived in the meantime."""
         self._limit.mark_busy(self)
         self._has_waited = False
@@ -369,7 +302,7 @@ class Connection:
         self._limit.mark_idle(self)
         # Blocking queries would only churn the cache, because their index changes.
         if is_cacheable and replays and not self._has_waited:
-            cached = _CachedHead(replays[0], parsed if self._account.has_token else None)
+            cached = CachedHead(replays[0], parsed if self._account.has_token else None)
             put_bounded(listener.heads, (self._server[0], head), cached, CACHED_HEADS_MAX)
         return not self.is_ending
 

@@ -22,9 +22,10 @@ from hypercorn.config import Sockets
 from shoal.api.facade.client_memory import Account, Claim
 from shoal.api.http.request import ACCOUNT, Request
 from shoal.api.http.responses import Response
-from shoal.api.http.server.connection import HEAD_SIZE_MAX, HEAD_TOO_LARGE, LINGER_S, OVERLOADED, SUPERVISED, Listener
+from shoal.api.http.server.connection import HEAD_SIZE_MAX, HEAD_TOO_LARGE, LINGER_S, OVERLOADED, SUPERVISED
 from shoal.api.http.server.connection_limit import allowed_connections
 from shoal.api.http.server.hypercorn_http2 import isolate_streams
+from shoal.api.http.server.listener_state import Listener
 from shoal.api.http.server.request_memory import (
     HYPERCORN_CONNECTION_SIZE,
     PIECE_COPIES,

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Final
 import trio
 
 from shoal.api.http.request import CLOSING
-from shoal.api.http.server.connection import App, Connection, Listener
+from shoal.api.http.server.connection import Connection
 from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_connections
 from shoal.api.http.server.listener import ListenConfig, listen
+from shoal.api.http.server.listener_state import App, Listener
 from shoal.api.http.server.transport import DetectingTransport, PlainTransport, TlsTransport, Transport
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.scheduler import cancel_when

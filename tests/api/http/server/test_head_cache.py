@@ -15,7 +15,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.pipeline import GET
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
-from shoal.api.http.server import connection
+from shoal.api.http.server import connection, head_cache
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
 from tests.api.http_client import RawClient, add_routes, fetch_app, make_app, make_consul_app, serving
@@ -166,15 +166,15 @@ async def test_cache_is_bounded(monkeypatch, replays) -> None:
     monkeypatch.setattr(connection, "CACHED_HEADS_MAX", 2)
     async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
-        long = "x" * connection.CACHED_HEAD_SIZE_MAX
+        long = "x" * head_cache.CACHED_HEAD_SIZE_MAX
         for query in (long, long, "a", "b", "c", "b", "c", "a"):
             await client.fetch("GET", f"/livez?{query}")
     assert [request.raw_query for request in replays] == [b"b", b"c"]
 
 
 async def test_large_body_is_replayed_without_a_copy(replays) -> None:
-    app, large = make_app(MemoryNode()), Response(b"x" * (connection.CACHED_BODY_SIZE_MAX + 1))
-    assert connection._CachedHead(None).encode(large)[-1] is large.body
+    app, large = make_app(MemoryNode()), Response(b"x" * (head_cache.CACHED_BODY_SIZE_MAX + 1))
+    assert head_cache.CachedHead(None).encode(large)[-1] is large.body
     add_routes(app, [("/large", GET, lambda _request: large)])
     async with serving(app) as address:
         client = await RawClient.connect(address)
