@@ -42,7 +42,7 @@ class OfferedApp:
     def __init__(self, app: App, source: Source, name: str, port: int, **fields: Any) -> None:  # type: ignore[misc]
         self.app = app
         self._offer = Offer(source, name, port, **fields)
-        self._engine: Bridge | None = getattr(source, "_engine", None)
+        self._bridge: Bridge | None = getattr(source, "_bridge", None)
         self._is_first_call = True
         if _is_fastapi_command():
             self._install_as_middleware()
@@ -54,7 +54,7 @@ class OfferedApp:
     async def _handle(self, app: App, scope: Message, receive: Receive, send: Send) -> None:
         was_first_call, self._is_first_call = self._is_first_call, False
         if scope["type"] == "lifespan":
-            await Lifespan(self._offer, self._engine, receive, send).run(app, scope)
+            await Lifespan(self._offer, self._bridge, receive, send).run(app, scope)
             return
         if was_first_call:
             self._offer._report("is not registered: the server does not use the ASGI lifespan protocol")

@@ -29,9 +29,9 @@ _log = logging.getLogger("shoal.discovery")
 class Lifespan:
     """Stands between the server and the app for one lifespan, and stands in for an app that has none."""
 
-    def __init__(self, offer: Offer, engine: "Bridge | None", receive: Receive, send: Send) -> None:
+    def __init__(self, offer: Offer, bridge: "Bridge | None", receive: Receive, send: Send) -> None:
         self._offer = offer
-        self._engine = engine
+        self._bridge = bridge
         self._server_receive = receive
         self._server_send = send
         self._has_received = False
@@ -113,24 +113,24 @@ class Lifespan:
         await self._server_send(message)
 
     async def _start(self) -> None:
-        if self._engine is not None:
-            await self._start_node(self._engine)
+        if self._bridge is not None:
+            await self._start_node(self._bridge)
         self._offer.start()
 
-    async def _start_node(self, engine: "Bridge") -> None:
+    async def _start_node(self, bridge: "Bridge") -> None:
         from shoal.node.node import NodeEnded
 
-        if engine.ended_node is not None:
+        if bridge.ended_node is not None:
             raise NodeEnded(RUNS_ONCE)
-        if not engine.was_started:
+        if not bridge.was_started:
             self._owns_node = True
-            await run_in_thread(engine.start().result)
-        engine.check()  # it may have been started before a fork
+            await run_in_thread(bridge.start().result)
+        bridge.check()  # it may have been started before a fork
 
     def _stop_node(self) -> None:
         from shoal.node.node import NodeEnded
 
-        assert self._engine is not None
+        assert self._bridge is not None
         with suppress(NodeEnded):
-            self._engine.leave().result()
-        self._engine.stop()
+            self._bridge.leave().result()
+        self._bridge.stop()

@@ -67,7 +67,7 @@ class NodeDirectory:
         source = self._source
         try:
             if isinstance(source, BaseCluster):
-                return source._engine.submit(function).result()
+                return source._bridge.submit(function).result()
             source._lifetime.require_open()
             return trio.from_thread.run(function, source, trio_token=source._trio_token)
         except NodeEnded as error:

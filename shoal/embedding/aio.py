@@ -47,7 +47,7 @@ class Cluster(BaseCluster):
         Raises:
             ConfigError, InvalidRequest, StoreError, NodeEnded: as `shoal.open_node`.
         """
-        started = self._engine.start()
+        started = self._bridge.start()
         try:
             await asyncio.wrap_future(started)
         except BaseException:
@@ -57,7 +57,7 @@ class Cluster(BaseCluster):
 
     async def close(self) -> None:
         """Stop the node. Unless it has left, other members declare it failed. Calling this twice is safe."""
-        await self._engine.stop_from_asyncio()
+        await self._bridge.stop_from_asyncio()
 
     async def __aenter__(self) -> Self:
         return await self.start()
@@ -71,11 +71,11 @@ class Cluster(BaseCluster):
         try:
             with suppress(NodeEnded):
                 if any(map(is_error, raised)):
-                    await asyncio.wrap_future(self._engine.leave(on_error=True))
+                    await asyncio.wrap_future(self._bridge.leave(on_error=True))
                 await self.leave()  # a subclass may extend it
         finally:
             await self.close()
-        self._engine.check_exit(raised)
+        self._bridge.check_exit(raised)
 
     async def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:  # noqa: ASYNC109  # unlike a cancel, it gives a reason
         """Wait until another member is alive, and the first sync has shown who else is.
@@ -106,7 +106,7 @@ class Cluster(BaseCluster):
 
         On a `Cluster`, the node keeps running and serves lookups from its own services. `join` brings it back.
         """
-        await asyncio.wrap_future(self._engine.leave())
+        await asyncio.wrap_future(self._bridge.leave())
 
     async def close_for_restart(self, grace_s: float | None = None) -> None:
         """Announce a restart, and stop the node without leaving.
@@ -282,8 +282,8 @@ class Cluster(BaseCluster):
             InvalidRequest: if a kind is unknown.
             NodeEnded: if the node is not running.
         """
-        self._engine.check()
-        return Changes(self._engine.view, parse_kinds(kinds))
+        self._bridge.check()
+        return Changes(self._bridge.view, parse_kinds(kinds))
 
     async def fire(
         self,
@@ -325,7 +325,7 @@ class Cluster(BaseCluster):
             name: Only events with exactly this name. By default, all events.
             replay: Also yield the events that the node or the cluster still holds, even from before the join.
         """
-        return Stream(open_events(self._engine, name, replay, wait=False))
+        return Stream(open_events(self._bridge, name, replay, wait=False))
 
     def query(
         self,
@@ -356,7 +356,7 @@ class Cluster(BaseCluster):
             TooManyQueries: if too many queries are open.
             NodeEnded: if the node stops before the query ends.
         """
-        return Stream(open_query(self._engine, name, payload, nodes, tags, timeout))
+        return Stream(open_query(self._bridge, name, payload, nodes, tags, timeout))
 
     def respond(self, name: str | None = None) -> "Stream[AsyncioQuery]":
         """Register as a responder, and return an iterator over the queries that this node receives.
@@ -370,7 +370,7 @@ class Cluster(BaseCluster):
         Raises:
             TooManyQueries: if the node has too many responders.
         """
-        return Stream(open_responder(self._engine, name, AsyncioQuery, wait=False))
+        return Stream(open_responder(self._bridge, name, AsyncioQuery, wait=False))
 
     async def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:  # noqa: ASYNC109
         """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns once it is in that member's inbox.
@@ -389,7 +389,7 @@ class Cluster(BaseCluster):
 
     async def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Run a Trio async function with the `Node` in its thread, for anything that `shoal.open_node` offers."""
-        return await asyncio.wrap_future(self._engine.submit(function))
+        return await asyncio.wrap_future(self._bridge.submit(function))
 
     async def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
         """Deprecated name for `register`."""
@@ -451,11 +451,11 @@ class AsyncioQuery(BaseQuery):
             InvalidRequest: the payload is too large; the query is still open.
             QueryClosed: the query has timed out, or already has a response from this node.
         """
-        await asyncio.wrap_future(self._engine.submit_sync(lambda _: self._query.respond(payload)))
+        await asyncio.wrap_future(self._bridge.submit_sync(lambda _: self._query.respond(payload)))
 
     async def decline(self) -> None:
         """Finish without a response. Another responder on this node may still send one."""
-        await asyncio.wrap_future(self._engine.submit_sync(lambda _: self._query.decline()))
+        await asyncio.wrap_future(self._bridge.submit_sync(lambda _: self._query.decline()))
 
 
 def _make_waker(news: asyncio.Event) -> Callable[[], None]:

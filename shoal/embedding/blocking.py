@@ -49,7 +49,7 @@ class Cluster(BaseCluster):
         Raises:
             ConfigError, InvalidRequest, StoreError, NodeEnded: as `shoal.open_node`.
         """
-        started = self._engine.start()
+        started = self._bridge.start()
         try:
             started.result()
         except BaseException:
@@ -59,7 +59,7 @@ class Cluster(BaseCluster):
 
     def close(self) -> None:
         """Stop the node. Unless it has left, other members declare it failed. Calling this twice is safe."""
-        self._engine.stop()
+        self._bridge.stop()
 
     def __enter__(self) -> Self:
         return self.start()
@@ -73,11 +73,11 @@ class Cluster(BaseCluster):
         try:
             with suppress(NodeEnded):
                 if any(map(is_error, raised)):
-                    self._engine.leave(on_error=True).result()
+                    self._bridge.leave(on_error=True).result()
                 self.leave()  # a subclass may extend it
         finally:
             self.close()
-        self._engine.check_exit(raised)
+        self._bridge.check_exit(raised)
 
     def joined(self, timeout: float = JOIN_TIMEOUT_S) -> None:
         """Wait until another member is alive, and the first sync has shown who else is.
@@ -108,7 +108,7 @@ class Cluster(BaseCluster):
 
         On a `Cluster`, the node keeps running and serves lookups from its own services. `join` brings it back.
         """
-        self._engine.leave().result()
+        self._bridge.leave().result()
 
     def close_for_restart(self, grace_s: float | None = None) -> None:
         """Announce a restart, and stop the node without leaving.
@@ -313,8 +313,8 @@ class Cluster(BaseCluster):
             InvalidRequest: if a kind is unknown.
             NodeEnded: if the node is not running.
         """
-        self._engine.check()
-        return (UntimedChanges if timeout is None else Changes)(self._engine.view, timeout, parse_kinds(kinds))
+        self._bridge.check()
+        return (UntimedChanges if timeout is None else Changes)(self._bridge.view, timeout, parse_kinds(kinds))
 
     def fire(
         self,
@@ -367,7 +367,7 @@ class Cluster(BaseCluster):
             replay: Also yield the events that the node or the cluster still holds, even from before the join.
             timeout: If given, the iterator yields None after this many seconds without an event.
         """
-        return Stream(open_events(self._engine, name, replay), timeout)
+        return Stream(open_events(self._bridge, name, replay), timeout)
 
     def query(
         self,
@@ -396,7 +396,7 @@ class Cluster(BaseCluster):
             TooManyQueries: if too many queries are open.
             NodeEnded: if the node stops before the query ends.
         """
-        return Stream(open_query(self._engine, name, payload, nodes, tags, timeout).wait_open())
+        return Stream(open_query(self._bridge, name, payload, nodes, tags, timeout).wait_open())
 
     @overload
     def respond(self, name: str | None = None, *, timeout: None = None) -> "Stream[ThreadQuery]": ...
@@ -416,7 +416,7 @@ class Cluster(BaseCluster):
             TooManyQueries: if the node has too many responders.
         """
         timeout = _read_timeout(timeout)  # before there is a responder that askers would wait for
-        return Stream(open_responder(self._engine, name, ThreadQuery), timeout)
+        return Stream(open_responder(self._bridge, name, ThreadQuery), timeout)
 
     def send(self, member: Member | str, payload: bytes, *, timeout: float = SEND_TIMEOUT_S) -> None:
         """Send up to 64 KiB to a member, given as itself, by name or by ID. Returns once it is in that member's inbox.
@@ -443,7 +443,7 @@ class Cluster(BaseCluster):
 
     def ask(self, function: Callable[[Node], Awaitable[T]]) -> T:
         """Run a Trio async function with the `Node` in its thread, for anything that `shoal.open_node` offers."""
-        return self._engine.submit(function).result()
+        return self._bridge.submit(function).result()
 
     def publish(self, service: Service, checks: Sequence[CheckDefinition] = ()) -> None:
         """Deprecated name for `register`."""
@@ -519,11 +519,11 @@ class ThreadQuery(BaseQuery):
             InvalidRequest: the payload is too large; the query is still open.
             QueryClosed: the query has timed out, or already has a response from this node.
         """
-        self._engine.submit_sync(lambda _: self._query.respond(payload)).result()
+        self._bridge.submit_sync(lambda _: self._query.respond(payload)).result()
 
     def decline(self) -> None:
         """Finish without a response. Another responder on this node may still send one."""
-        self._engine.submit_sync(lambda _: self._query.decline()).result()
+        self._bridge.submit_sync(lambda _: self._query.decline()).result()
 
 
 def _read_timeout(timeout: float | None) -> float | None:

@@ -47,7 +47,7 @@ class BaseCluster:
         check_config(config)
         self._config = config
         configure = configure_temporary if is_temporary else None
-        self._engine: Bridge = EngineThread(config, configure, serve_http=serve_http)
+        self._bridge: Bridge = EngineThread(config, configure, serve_http=serve_http)
         self._inbox: Feed[Message] | None = None
         self._inbox_lock = threading.Lock()
 
@@ -59,7 +59,7 @@ class BaseCluster:
     @property
     def http_url(self) -> str | None:
         """The URL of the HTTP API and the dashboard, or None without `serve_http`. Raises as `members`."""
-        return self._engine.node.http_url
+        return self._bridge.node.http_url
 
     @property
     def is_isolated(self) -> bool:
@@ -67,7 +67,7 @@ class BaseCluster:
 
         On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
         """
-        return self._engine.node.is_isolated
+        return self._bridge.node.is_isolated
 
     @property
     def is_partial(self) -> bool:
@@ -75,7 +75,7 @@ class BaseCluster:
 
         On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
         """
-        return self._engine.node.is_partial
+        return self._bridge.node.is_partial
 
     def members(self, *statuses: str | Iterable[str]) -> list[Member]:
         """Return the members, including this node, oldest ID first.
@@ -89,9 +89,9 @@ class BaseCluster:
         Raises:
             InvalidRequest: if a status is unknown.
         """
-        self._engine.check()
+        self._bridge.check()
         wanted = as_statuses(statuses)
-        return [member for member in self._engine.view.members() if not wanted or member.status in wanted]
+        return [member for member in self._bridge.view.members() if not wanted or member.status in wanted]
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name or ID, or None.
@@ -122,18 +122,18 @@ class BaseCluster:
         Raises:
             NodeEnded: as `members`.
         """
-        return self._engine.submit_sync(function).result()
+        return self._bridge.submit_sync(function).result()
 
     def _open_instances(self, name: str, passing: bool, tags: Iterable[str], failover: bool) -> Feed[list[Instance]]:
-        engine = self._engine
+        bridge = self._bridge
         lookup = read_lookup(name, passing, tags, failover)
-        return Feed(engine, lambda: one_by_one(InstanceWatch(engine.facade, lookup), list))
+        return Feed(bridge, lambda: one_by_one(InstanceWatch(bridge.facade, lookup), list))
 
     def _share_inbox(self) -> Feed[Message]:
         """Return the feed that all readers of messages share, so that a new reader can use an earlier one's pull."""
-        self._engine.check()
+        self._bridge.check()
         with self._inbox_lock:
-            self._inbox = self._inbox or open_inbox(self._engine)
+            self._inbox = self._inbox or open_inbox(self._bridge)
             return self._inbox
 
 

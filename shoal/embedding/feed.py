@@ -36,9 +36,9 @@ class Source(Generic[T]):
 class Feed(Generic[T]):
     """A thread-safe queue that is filled on demand."""
 
-    def __init__(self, engine: Bridge, open_source: Callable[[], Source[T]], *, is_finite: bool = False) -> None:
+    def __init__(self, bridge: Bridge, open_source: Callable[[], Source[T]], *, is_finite: bool = False) -> None:
         """`open_source` runs in the node's thread. A feed that `is_finite` fails if the node stops before its end."""
-        self._engine = engine
+        self._bridge = bridge
         self._open_source = open_source
         self._source: Source[T] | None = None
         self._is_finite = is_finite
@@ -47,7 +47,7 @@ class Feed(Generic[T]):
         self._batch: deque[T] = deque()
         self._wakers: dict[Callable[[], None], None] = {}
         self._pending: Future[Sequence[T]] | None = None
-        self._opened = self._expect(engine.submit_sync(self._open))
+        self._opened = self._expect(bridge.submit_sync(self._open))
 
     def wait_open(self) -> Self:
         """Block until the source is open, and raise what opening it raised."""
@@ -76,7 +76,7 @@ class Feed(Generic[T]):
         """Close the source. This takes no lock, because the garbage collector may call it in any thread at any time."""
         if not self._is_closed:
             self._is_closed = True
-            self._engine.call_soon(self._release)
+            self._bridge.call_soon(self._release)
 
     @contextmanager
     def notifying(self, wake: Callable[[], None]) -> Iterator[None]:
@@ -94,14 +94,14 @@ class Feed(Generic[T]):
             StopAsyncIteration: the source has ended, the feed is closed or the node has stopped.
             NodeEnded: this process is a fork, the node has crashed, or it stopped before the end of a finite feed.
         """
-        self._engine.check_process()  # before the lock, which another thread may have held during the fork
+        self._bridge.check_process()  # before the lock, which another thread may have held during the fork
         with self._lock:
             try:
                 while not self._is_closed:
                     while self._source and self._batch:
                         if self._source.claim(item := self._batch.popleft()):
                             return item
-                    pending = self._pending or self._expect(self._engine.submit(self._pull))
+                    pending = self._pending or self._expect(self._bridge.submit(self._pull))
                     if not pending.done() or pending.cancelled():
                         return None
                     self._pending = None

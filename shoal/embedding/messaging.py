@@ -39,7 +39,7 @@ class BaseQuery:
     """A query that another member, or this one, has sent."""
 
     def __init__(self, engine: Bridge, query: PendingQuery) -> None:
-        self._engine = engine
+        self._bridge = engine  # the parameter's name is public, as part of the signature of `shoal.aio.Query`
         self._query = query
         self.name: str = query.name
         self.payload: bytes = query.payload
@@ -53,18 +53,18 @@ class BaseQuery:
         return f"<Query {self.name!r} from {self.sender}, {len(self.payload)} bytes>"
 
 
-def open_events(engine: Bridge, name: str | None, replay: bool, *, wait: bool = True) -> Feed[UserEvent | EventsLost]:
+def open_events(bridge: Bridge, name: str | None, replay: bool, *, wait: bool = True) -> Feed[UserEvent | EventsLost]:
     """Subscribe to user events. With `wait`, block until the node has done so."""
-    _check_call(engine, name)
-    feed = Feed(engine, lambda: Source(engine.facade.messaging.subscribe(name, replay=replay).next_batch))
-    return feed.wait_open() if wait else _open_before_deliveries(engine, feed)
+    _check_call(bridge, name)
+    feed = Feed(bridge, lambda: Source(bridge.facade.messaging.subscribe(name, replay=replay).next_batch))
+    return feed.wait_open() if wait else _open_before_deliveries(bridge, feed)
 
 
-def open_inbox(engine: Bridge) -> Feed[Message]:
+def open_inbox(bridge: Bridge) -> Feed[Message]:
     """Read the node's direct messages. Each stays in the inbox, for any reader, until the feed returns it."""
 
     def open_source() -> Source[Message]:
-        inbox = engine.facade.messaging.messages()
+        inbox = bridge.facade.messaging.messages()
         pulled_id = 0
 
         async def pull() -> list[Message]:
@@ -74,33 +74,33 @@ def open_inbox(engine: Bridge) -> Feed[Message]:
 
         return Source(pull, claim=lambda _: inbox.remove(pulled_id) is not None)
 
-    return Feed(engine, open_source)
+    return Feed(bridge, open_source)
 
 
 def open_responder(
-    engine: Bridge, name: str | None, wrap: Callable[[Bridge, PendingQuery], Q], *, wait: bool = True
+    bridge: Bridge, name: str | None, wrap: Callable[[Bridge, PendingQuery], Q], *, wait: bool = True
 ) -> Feed[Q]:
     """Register a responder. With `wait`, block until the node has done so."""
 
     def open_source() -> Source[Q]:
-        responder = engine.facade.messaging.respond(name)
-        return one_by_one(responder, lambda query: wrap(engine, query), responder.close)
+        responder = bridge.facade.messaging.respond(name)
+        return one_by_one(responder, lambda query: wrap(bridge, query), responder.close)
 
     def open_after_pending() -> Source[Q]:
-        _open_pending_feeds(engine)  # so that the limit rejects this call, and not one that has already returned
+        _open_pending_feeds(bridge)  # so that the limit rejects this call, and not one that has already returned
         return open_source()
 
-    _check_call(engine, name)
-    pending_count = len(_pending_feeds_of(engine))  # read first, so that a feed that opens meanwhile is not missed
-    open_count = len(engine.facade.messaging.responders.responders)
+    _check_call(bridge, name)
+    pending_count = len(_pending_feeds_of(bridge))  # read first, so that a feed that opens meanwhile is not missed
+    open_count = len(bridge.facade.messaging.responders.responders)
     may_be_rejected = pending_count + open_count >= RESPONDERS_MAX  # only the node can tell, and the call has to raise
     if wait or may_be_rejected:
-        return Feed(engine, open_after_pending).wait_open()
-    return _open_before_deliveries(engine, Feed(engine, open_source))
+        return Feed(bridge, open_after_pending).wait_open()
+    return _open_before_deliveries(bridge, Feed(bridge, open_source))
 
 
 def open_query(
-    engine: Bridge,
+    bridge: Bridge,
     name: str,
     payload: bytes,
     nodes: Sequence[str] | None,
@@ -110,10 +110,10 @@ def open_query(
     """Send a query without waiting. The first read raises the error if it was rejected."""
 
     def open_source() -> Source[QueryResult]:
-        query = engine.facade.messaging.query(name, payload, nodes=nodes, tags=tags, timeout=timeout_s)
+        query = bridge.facade.messaging.query(name, payload, nodes=nodes, tags=tags, timeout=timeout_s)
         return one_by_one(query, lambda result: result, query.close)
 
-    return Feed(engine, open_source, is_finite=True)
+    return Feed(bridge, open_source, is_finite=True)
 
 
 def one_by_one(
@@ -127,18 +127,18 @@ def one_by_one(
     return Source(pull, close)
 
 
-def _check_call(engine: Bridge, name: str | None) -> None:
-    engine.check()
+def _check_call(bridge: Bridge, name: str | None) -> None:
+    bridge.check()
     if name is not None:
         as_text("a name", name)
 
 
-def _pending_feeds_of(engine: Bridge) -> list[Feed[Any]]:
-    return [feed for feed, owner in _pending_feeds.copy().items() if owner is engine]
+def _pending_feeds_of(bridge: Bridge) -> list[Feed[Any]]:
+    return [feed for feed, owner in _pending_feeds.copy().items() if owner is bridge]
 
 
-def _open_pending_feeds(engine: Bridge) -> None:
-    for feed in _pending_feeds_of(engine):
+def _open_pending_feeds(bridge: Bridge) -> None:
+    for feed in _pending_feeds_of(bridge):
         with suppress(TooManyQueries):  # the feed's own attempt reports it to the reader
             feed.open_now()
 
@@ -147,15 +147,15 @@ def _open_pending_feeds(engine: Bridge) -> None:
 class _OpenPendingFeeds:
     """A handler of `DELIVERIES`. Those of one node are equal."""
 
-    engine: Bridge
+    bridge: Bridge
 
     def __call__(self, _: object) -> None:
-        _open_pending_feeds(self.engine)
+        _open_pending_feeds(self.bridge)
 
 
-def _open_before_deliveries(engine: Bridge, feed: Feed[T]) -> Feed[T]:
+def _open_before_deliveries(bridge: Bridge, feed: Feed[T]) -> Feed[T]:
     """Make the node open a feed before its next delivery, without waiting for its thread."""
-    _pending_feeds[feed] = engine
+    _pending_feeds[feed] = bridge
     feed.on_opened(lambda: _pending_feeds.pop(feed))
-    engine.node.driver.subscribe_first(_OpenPendingFeeds(engine), *DELIVERIES)
+    bridge.node.driver.subscribe_first(_OpenPendingFeeds(bridge), *DELIVERIES)
     return feed

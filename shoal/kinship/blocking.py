@@ -34,14 +34,14 @@ class Cluster(run.Base):
             JoinError: a live member has this name.
         """
         deadline = time.monotonic() + read_timeout(timeout)
-        started = self._start_engine()
+        started = self._start_bridge()
         try:
             with translated(OSError):
                 started.result()
             self._call(self._join_at_start, None if timeout is None else max(0.0, deadline - time.monotonic()))
         except BaseException:
-            self._stop_engine()
-            self._engine = None
+            self._stop_bridge()
+            self._bridge = None
             raise
         return self
 
@@ -104,13 +104,13 @@ class Cluster(run.Base):
 
     def close(self, timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:
         """Leave, and stop the node. Calling this twice is safe."""
-        if self._engine is None:
+        if self._bridge is None:
             return
         try:
             with suppress(KinshipClosed):
                 self.leave(timeout)
         finally:
-            self._stop_engine()
+            self._stop_bridge()
 
     def _call(
         self,

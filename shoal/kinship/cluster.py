@@ -30,14 +30,14 @@ class Cluster(run.Base):
             OSError: the address cannot be bound.
             JoinError: a live member has this name.
         """
-        started = self._start_engine()
+        started = self._start_bridge()
         try:
             with translated(OSError):
                 await asyncio.wrap_future(started)
             await self._call(self._join_at_start)
         except BaseException:
             await self.close()
-            self._engine = None
+            self._bridge = None
             raise
         return self
 
@@ -98,7 +98,7 @@ class Cluster(run.Base):
 
     async def close(self) -> None:
         """Stop the node. Unless it has left, other members declare it dead. Calling this twice is safe."""
-        await asyncio.to_thread(self._stop_engine)
+        await asyncio.to_thread(self._stop_bridge)
 
     async def shut_down(self, leave_timeout: float | timedelta = run.LEAVE_TIMEOUT_S) -> None:
         """Leave and then close. Both finish even if the caller is canceled."""
@@ -108,7 +108,7 @@ class Cluster(run.Base):
                 with translated():
                     self._submit(lambda node: self._leave(node, leave_timeout)).result()
             finally:
-                self._stop_engine()
+                self._stop_bridge()
 
         await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, leave_and_stop))
 

@@ -31,7 +31,7 @@ class Messenger:
     One message is in flight at a time, which keeps them in order.
     """
 
-    _engine: EngineThread
+    _bridge: EngineThread
 
     def __init__(self, config: Config) -> None:
         self._config = config
@@ -41,12 +41,12 @@ class Messenger:
         self.counters: Counter[str] = Counter()
         """By the names of the fields of `Stats`."""
 
-    def start(self, engine: EngineThread) -> None:
+    def start(self, bridge: EngineThread) -> None:
         """Pass incoming messages and broadcasts to the readers of `events()` from now on."""
-        self._engine = engine
-        supervise = engine.facade.supervisor.supervise
-        engine.start_soon(supervise, self._receive, engine.facade.messaging.messages())
-        engine.start_soon(supervise, self._receive, engine.facade.messaging.subscribe(BROADCAST_NAME))
+        self._bridge = bridge
+        supervise = bridge.facade.supervisor.supervise
+        bridge.start_soon(supervise, self._receive, bridge.facade.messaging.messages())
+        bridge.start_soon(supervise, self._receive, bridge.facade.messaging.subscribe(BROADCAST_NAME))
 
     async def send(self, member: Member | str, data: bytes) -> None:
         """Queue a direct message."""
@@ -54,7 +54,7 @@ class Messenger:
         id = self._find_recipient(member)
         if id not in self._queues:
             self._queues[id], queued = trio.open_memory_channel[bytes](QUEUED_MAX)
-            self._engine.start_soon(self._engine.facade.supervisor.supervise, self._drain, id, queued)
+            self._bridge.start_soon(self._bridge.facade.supervisor.supervise, self._drain, id, queued)
         try:
             self._queues[id].send_nowait(payload)  # no checkpoint, or `_drain` could find the queue empty and end
         except trio.WouldBlock:
@@ -65,7 +65,7 @@ class Messenger:
         """Fire a user event, or drop it if the node's event window is full."""
         payload = self._check(data, min(self._config.max_user_broadcast, EVENT_PAYLOAD_SIZE_MAX))
         try:
-            await self._engine.facade.messaging.fire(BROADCAST_NAME, payload, wait_s=0.0)
+            await self._bridge.facade.messaging.fire(BROADCAST_NAME, payload, wait_s=0.0)
         except Backpressure:
             self.counters["user_queue_overflow"] += 1
         else:
@@ -79,7 +79,7 @@ class Messenger:
     def _check(self, data: object, size_max: int) -> bytes:
         if not isinstance(data, bytes | bytearray):
             raise TypeError(f"expected bytes, got {type(data).__name__}")
-        if self._engine.facade.is_leaving:
+        if self._bridge.facade.is_leaving:
             raise KinshipClosed("this node has left the cluster")
         if len(data) > size_max:
             self.counters["user_messages_too_large"] += 1
@@ -90,7 +90,7 @@ class Messenger:
         if not isinstance(member, Member | str):
             raise TypeError(f"expected a Member or a name, got {type(member).__name__}")
         name, epoch = (member, 0) if isinstance(member, str) else (member.name, member.epoch)
-        holder = choose_holder([one for one in self._engine.view.members() if name_of(one) == name])
+        holder = choose_holder([one for one in self._bridge.view.members() if name_of(one) == name])
         if holder is None or holder.is_local or not holder.is_live:
             raise NotAMember(f"no other live member is named {name!r}")
         if epoch not in (0, holder.begun):
@@ -100,16 +100,16 @@ class Messenger:
     async def _drain(self, id: str, queued: trio.MemoryReceiveChannel[bytes]) -> None:
         while queued.statistics().current_buffer_used:
             try:
-                await self._engine.facade.messaging.send(id, queued.receive_nowait())
+                await self._bridge.facade.messaging.send(id, queued.receive_nowait())
             except (SendFailed, InvalidRequest):
                 self.counters["user_messages_dropped"] += 1
         del self._queues[id]
         self._flushed.unpark_all()
 
     async def _receive(self, items: AsyncIterator[Message | UserEvent | EventsLost]) -> None:
-        view = self._engine.view
+        view = self._bridge.view
         async for item in items:
-            view.catch_up(self._engine.facade)  # a sender's join comes before its message
+            view.catch_up(self._bridge.facade)  # a sender's join comes before its message
             if isinstance(item, EventsLost):
                 view.forward(Lost(item.count))
             elif (sender := view.get(item.sender_id)) is None:

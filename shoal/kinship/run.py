@@ -44,7 +44,7 @@ class Base:
         if not isinstance(cfg, Config):
             raise TypeError(f"expected a shoal.kinship.Config, got {type(cfg).__name__}")
         self._config = cfg
-        self._engine: EngineThread | None = None
+        self._bridge: EngineThread | None = None
         self._messenger = Messenger(cfg)
 
     @property
@@ -81,9 +81,9 @@ class Base:
 
     @property
     def _running(self) -> EngineThread:
-        if self._engine is None:
+        if self._bridge is None:
             raise RuntimeError("the cluster is not started: use it in a `with` block, or call start()")
-        return self._engine
+        return self._bridge
 
     @property
     def _view(self) -> MembersView:
@@ -111,13 +111,13 @@ class Base:
         with translated():
             return self._running.submit_sync(function).result()
 
-    def _start_engine(self) -> Future[None]:
-        if self._engine is not None:
+    def _start_bridge(self) -> Future[None]:
+        if self._bridge is not None:
             raise RuntimeError("the cluster was already started: create another one")
-        engine = EngineThread(self._config.convert(Path()), self._configure)
-        engine.view.held_max = self._config.event_buffer
-        started = engine.start()
-        self._engine = engine
+        bridge = EngineThread(self._config.convert(Path()), self._configure)
+        bridge.view.held_max = self._config.event_buffer
+        started = bridge.start()
+        self._bridge = bridge
         if not self._config.keys and not is_loopback(split_host_port(self._config.bind, 0)[0]):
             LOGGER.warning("insecure_plaintext is set: anyone who can reach %s can join", self._config.bind)
         return started
@@ -126,14 +126,14 @@ class Base:
         self._config.write_key_file(directory)
         return self._config.convert(directory).replace(name=self._config.claim_name())
 
-    def _stop_engine(self) -> None:
-        if self._engine is not None:
-            self._engine.stop()
+    def _stop_bridge(self) -> None:
+        if self._bridge is not None:
+            self._bridge.stop()
 
     def _check_exit(self, raised: Iterable[object]) -> None:
-        if self._engine is not None:
+        if self._bridge is not None:
             with translated():
-                self._engine.check_exit(raised)
+                self._bridge.check_exit(raised)
 
     # --- in the node's thread -------------------------------------------------------------------
 

@@ -34,7 +34,7 @@ class AsyncioProcess:
         self._bridge = bridge
         self._loop = SimulatedLoop(is_in_node)
         cluster = aio.Cluster(bridge.node.config)
-        cluster._engine = bridge
+        cluster._bridge = bridge
         self._main = self._loop.create_task(_call(program, cluster))
         self._frozen_tasks: set[asyncio.Task[Any]] = set()
 

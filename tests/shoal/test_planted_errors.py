@@ -117,11 +117,11 @@ class Site:
                 node.snapshots()
                 yield node, node.facade
         elif kind == "Cluster":
-            engine = EngineThread(self.config(**listeners), serve_http=True)
+            bridge = EngineThread(self.config(**listeners), serve_http=True)
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(engine._run, name="block")
-                await until(engine._started.done)
-                yield engine._node, engine.facade
+                nursery.start_soon(bridge._run, name="block")
+                await until(bridge._started.done)
+                yield bridge._node, bridge.facade
                 nursery.cancel_scope.cancel()
         else:
             handlers = ["member-join,user,query=true", f"member-join,user=http://{self.webhook}/hook"]

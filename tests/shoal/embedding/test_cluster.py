@@ -166,7 +166,7 @@ def test_cancellation_propagates_to_the_node(seed: blocking.Cluster) -> None:
         finally:
             ended.set()
 
-    future = seed._engine.submit(wait_for_ever)
+    future = seed._bridge.submit(wait_for_ever)
     assert begun.wait(SOON_S)
     future.cancel()
     assert ended.wait(SOON_S)
@@ -174,7 +174,7 @@ def test_cancellation_propagates_to_the_node(seed: blocking.Cluster) -> None:
 
 def test_pending_call_raises_when_the_cluster_closes(nodes) -> None:
     cluster = blocking.Cluster(nodes.config(name="a")).start()
-    future = cluster._engine.submit(lambda node: node.ending.wait())
+    future = cluster._bridge.submit(lambda node: node.ending.wait())
     changes = cluster.watch()
     cluster.close()
     with pytest.raises(shoal.NodeEnded):
@@ -224,7 +224,7 @@ def test_canceled_start_stops_the_node(nodes) -> None:
         starting = asyncio.create_task(cluster.start())
         await asyncio.sleep(0)
         wait_until(
-            "the node has started", cluster._engine._started.done, SOON_S
+            "the node has started", cluster._bridge._started.done, SOON_S
         )  # the loop is busy while the node comes up
         starting.cancel()
         with pytest.raises(asyncio.CancelledError):

@@ -34,7 +34,7 @@ def interfaces(tmp_path_factory):
     with blocking.Cluster(config, serve_http=True) as cluster:
         token, _ = cluster.ask(lambda node: node.tokens.create("test", ["admin"], None))
         async_cluster = aio.Cluster(config)
-        async_cluster._engine = cluster._engine
+        async_cluster._bridge = cluster._bridge
         yield {
             "blocking": cluster,
             "aio": async_cluster,
