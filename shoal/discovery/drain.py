@@ -33,24 +33,31 @@ EVENT_LOOP_PACKAGES = ("asyncio.", "uvloop.", "trio.")
 """An event loop learns of a signal through a wakeup descriptor, so delaying its handler would delay nothing."""
 
 
-def drain_on_terminate(withdraw: Callable[[], None], report: Callable[[str], None]) -> None:
+def drain_on_terminate(withdraw: Callable[[], None]) -> str | None:
     """Put `withdraw` and a pause before the handler of SIGTERM, if this process is uvicorn or gunicorn's master.
 
-    Any other program's handler is left alone. If a server cannot be drained, `report` is called with the reason.
+    Any other program's handler is left alone.
+
+    Returns:
+        None if the drain is in place, and otherwise the reason why it is not.
     """
     handler = signal.getsignal(signal.SIGTERM)
-    if not callable(handler) or threading.current_thread() is not threading.main_thread():
-        return
     if isinstance(handler, _Drain) and handler.pid == os.getpid():
         handler.withdrawals.append(withdraw)
-        return
+        return None
+    if threading.current_thread() is not threading.main_thread():
+        return "the offer was not started in the main thread"
+    if not callable(handler):
+        return "no server handles SIGTERM in this process"
     modules = _modules_of(handler)
-    if SERVER_MODULES.isdisjoint(modules) and not _is_called_by_server():
-        return
     if any(module.startswith(EVENT_LOOP_PACKAGES) for module in modules):
-        report("cannot be withdrawn before the server stops: the event loop handles SIGTERM")
-        return
+        return "the event loop handles SIGTERM"
+    if _is_starting_worker():
+        return "this gunicorn worker has yet to set its handler of SIGTERM"
+    if SERVER_MODULES.isdisjoint(modules) and not _is_called_by_server():
+        return "the handler of SIGTERM is neither uvicorn's nor that of gunicorn's master"
     signal.signal(signal.SIGTERM, _Drain(handler, withdraw))
+    return None
 
 
 def _modules_of(handler: Handler) -> set[str]:
@@ -70,6 +77,19 @@ def _is_called_by_server() -> bool:
             return True
         if module.startswith("gunicorn."):
             break
+    return False
+
+
+def _is_starting_worker() -> bool:
+    """Return whether the caller is gunicorn's `post_fork` hook, after which the worker replaces its master's handler.
+
+    gunicorn's innermost frame is then the master's, although the process is not.
+    """
+    for frame, _ in traceback.walk_stack(sys._getframe()):
+        module = str(frame.f_globals.get("__name__"))
+        if module.startswith("gunicorn."):
+            master_pid = getattr(frame.f_locals.get("self"), "pid", None)
+            return module == "gunicorn.arbiter" and master_pid != os.getpid()
     return False
 
 

@@ -35,6 +35,10 @@ RENEW_EVERY_S = 2.0
 """A third of the TTL in `agent_directory`."""
 STOP_LONGEST_S = 3.0
 SUFFIX_SIZE = 3
+NOT_DRAINED = (
+    "cannot be withdrawn before the server stops, so a restart can fail requests: {reason}; start the offer under "
+    "uvicorn, or in gunicorn's `when_ready` hook"
+)
 
 _log = logging.getLogger("shoal.discovery")
 
@@ -44,7 +48,8 @@ class Offer:
 
     A thread does the work, and retries while the agent is unavailable. If the process is killed, its instance turns
     critical or fails within seconds. Under uvicorn and gunicorn, SIGTERM deregisters it first, and stops the server a
-    second later. In an event loop, use `async with`, because `stop` blocks.
+    second later. Under any other server, and in a gunicorn worker that is not uvicorn's, it warns that it cannot do
+    so. In an event loop, use `async with`, because `stop` blocks.
 
     Args:
         source: A `Cluster`, a Trio `Node`, a `Client` or an `AsyncClient`.
@@ -77,8 +82,8 @@ class Offer:
         if self._pid != os.getpid():
             self._pid = os.getpid()
             self._stopping = Flag()
-            drain_on_terminate(self.stop, self._report)
-            self._ended = start_thread(partial(self._run, self._stopping), f"shoal offer {self._name}")
+            why_undrained = drain_on_terminate(self.stop)
+            self._ended = start_thread(partial(self._run, self._stopping, why_undrained), f"shoal offer {self._name}")
             atexit.register(self.stop)
         return self
 
@@ -105,7 +110,7 @@ class Offer:
 
     # --- in its thread --------------------------------------------------------------------------
 
-    def _run(self, stopping: Flag) -> None:
+    def _run(self, stopping: Flag, why_undrained: str | None) -> None:
         listeners = self._wait_for_listeners(stopping)
         if not listeners:
             return
@@ -121,6 +126,9 @@ class Offer:
             wanted = Registration(self._name, self._port, {**self._fields, "id": service_id, "address": address})
             self._directory.register(wanted)
             registration = wanted
+            # Only a registered service has callers to lose. A test client, which opens no port, never gets here.
+            if why_undrained is not None:
+                self._report(NOT_DRAINED.format(reason=why_undrained))
 
         due_at = 0.0
         while all(one.is_open for one in listeners) and not stopping.is_set:

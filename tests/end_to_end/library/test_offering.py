@@ -248,18 +248,80 @@ def test_gunicorn_master_that_gevent_has_patched_withdraws_and_stops(scene):
 
 
 def assert_drains(scene, process):
-    """After SIGTERM, every service is withdrawn, and the port stays open for the whole pause."""
+    """After SIGTERM, every service is withdrawn, the port stays open for the whole pause, and nothing has warned."""
     terminated_at = time.monotonic()
     process.terminate()
     wait_until("the port is closed", lambda: not is_accepting(scene.port), EXIT_S)
     assert time.monotonic() - terminated_at >= drain.DRAIN_S
     process.wait(EXIT_S)
     assert scene.count(passing=False) == 0
+    assert count_warnings(scene) == 0
 
 
 def is_accepting(port):
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def serve_with(scene, command):
+    """Run a command line, whose `{port}` is filled in, on an app that is wrapped in `OfferedApp`."""
+    program = f"{PRELUDE}{APPS['fastapi']}app = OfferedApp(api, source, 'web', {scene.port})"
+    (scene.directory / "app.py").write_text(program)
+    return scene.start(*command.format(port=scene.port).split())
+
+
+def count_warnings(scene):
+    return (scene.directory / "log").read_text().count("service 'web'")
+
+
+def assert_warns_once(scene, process):
+    scene.wait_for(1)
+    wait_until("it has warned", lambda: count_warnings(scene), EXIT_S)
+    process.terminate()
+    process.wait(EXIT_S)
+    assert count_warnings(scene) == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("command", "workers"),
+    [
+        ("uvicorn app:app --port {port}", 1),
+        ("uvicorn app:app --port {port} --workers 2", 2),
+        ("uvicorn app:app --port {port} --reload", 1),
+        ("gunicorn app:app --bind 127.0.0.1:{port} -k uvicorn.workers.UvicornWorker", 1),
+        ("fastapi run app.py --host 127.0.0.1 --port {port}", 1),
+    ],
+)
+def test_server_that_drains_does_not_warn(scene, command, workers):
+    process = serve_with(scene, command)
+    scene.wait_for(workers)
+    assert_drains(scene, process)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "gunicorn app:app --bind 127.0.0.1:{port} -k asgi",
+        pytest.param("hypercorn app:app --bind 127.0.0.1:{port}", marks=pytest.mark.long),
+        pytest.param("hypercorn app:app --bind 127.0.0.1:{port} --workers 0", marks=pytest.mark.long),
+        pytest.param("hypercorn app:app --bind 127.0.0.1:{port} -k trio", marks=pytest.mark.long),
+    ],
+)
+def test_server_that_cannot_be_drained_warns(scene, command):
+    assert_warns_once(scene, serve_with(scene, command))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("hook", ["on_starting", "post_fork", "post_worker_init"])
+def test_offer_warns_in_a_gunicorn_hook_that_cannot_drain(scene, hook):
+    """After `post_fork`, a worker replaces the handler that it has inherited from its master."""
+    write_flask_app(scene, "1")
+    config = f"{PRELUDE}from shoal.discovery import Offer\n"
+    config += f"def {hook}({'server, worker' if hook == 'post_fork' else 'owner'}):\n"
+    config += f"    Offer(source, 'web', {scene.port}).start()"
+    (scene.directory / "hooks.py").write_text(config)
+    assert_warns_once(scene, scene.start("gunicorn", "-c", "hooks.py", "-b", f"127.0.0.1:{scene.port}", "web:app"))
 
 
 EVENT_STREAM = """

@@ -261,3 +261,11 @@ def test_each_test_client_offers_through_a_source_that_outlives_it(tmp_path, has
             with TestClient(api):
                 node.wait(service="web", timeout=PATIENCE_S)
             wait_until("it is withdrawn", lambda: not node.instances("web", passing=False))
+
+
+@pytest.mark.slow
+def test_test_client_gets_no_warning_about_draining(offer, caplog, capsys):
+    """It cannot be drained, but it opens no port, so there is nothing to withdraw."""
+    with TestClient(offer(FastAPI())) as client:
+        client.get("/")
+    assert not caplog.text + capsys.readouterr().err
