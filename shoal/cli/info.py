@@ -5,7 +5,7 @@ import click
 from shoal.cli.output import print_json, print_pairs
 from shoal.cli.root import Failure
 from shoal.cli.session import JsonObject, Session, agent_command
-from shoal.client.typed import convert
+from shoal.client.typed import convert, unexpected
 from shoal.protocol.escape import escape
 
 CONFIG_SHOWN = (
@@ -27,6 +27,8 @@ def info(session: Session) -> None:
     """
     identity = session.client.identity()
     agent = session.client.request("GET", "/v1/agent/self", answer=JsonObject)
+    if not identity:
+        raise unexpected("the identity is empty")
     if session.as_json:
         print_json({"identity": identity} | agent)
         return
@@ -60,6 +62,8 @@ def health(session: Session, kinds: tuple[str, ...], live: bool) -> None:
     if response.status not in (200, 500):
         session.client.refuse(response)
     checks = convert(response.json(), dict[str, JsonObject])
+    if not checks:  # otherwise any server that responds with `{}` would count as healthy
+        raise unexpected("it has no health checks")
     if session.as_json:
         print_json(checks)
     bad = [str(check.get("message", "")) for check in checks.values() if check.get("ok") is not True]

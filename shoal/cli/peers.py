@@ -17,6 +17,7 @@ from shoal.cli.session import JsonObject, Session, agent_command
 from shoal.cli.signers import members_if_readable, warn_if_signer_left
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.exchange import segment
+from shoal.client.typed import unexpected
 from shoal.node.clock import unix_ms
 from shoal.protocol.escape import escape
 
@@ -340,6 +341,8 @@ def _request(session: Session, method: str, id: str, body: object = None) -> Jso
 
 
 def _show(session: Session, peer: JsonObject) -> None:
+    if "id" not in peer:
+        raise unexpected("the field is missing", "id")
     if session.as_json:
         print_json(peer)
         return

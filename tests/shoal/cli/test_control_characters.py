@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from click.testing import Result
 
 from shoal.cli import output
 from shoal.cli.up_screen import ClusterLines, FinalTable
@@ -96,6 +97,12 @@ def lines_of(text: str) -> Iterator[str]:
         yield line
 
 
+def assert_rejected_on_one_line(result: Result) -> None:
+    assert (result.exit_code, result.stdout) == (1, "")
+    (line,) = lines_of(result.stderr)
+    assert line.startswith("shoal: ")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("is_terminal", [False, True], ids=["pipe", "terminal"])
 @pytest.mark.parametrize("arguments", COMMANDS)
@@ -115,7 +122,7 @@ def test_command_escapes_control_characters(
 @pytest.mark.parametrize("arguments", COMMANDS)
 def test_json_output_escapes_control_characters_and_round_trips(run: Run, arguments: str) -> None:
     result = run(*arguments.split(), "--json")
-    assert len(list(lines_of(result.stdout))) > 0
+    assert any(list(lines_of(result.stdout)))
     list(lines_of(result.stderr))
     if arguments == "peers list":
         assert msgspec.json.decode(result.stdout) == [PEER]
@@ -126,20 +133,25 @@ def test_json_output_escapes_control_characters_and_round_trips(run: Run, argume
 @pytest.mark.parametrize("arguments", COMMANDS)
 def test_error_response_is_printed_on_one_line(agent: FakeAgent, run: Run, arguments: str, body: bytes) -> None:
     agent.routes = {route: Reply(500, body) for route in agent.routes}
-    result = run(*arguments.split())
-    assert result.exit_code == 1
-    (line,) = lines_of(result.stderr)
-    assert line.startswith("shoal: ")
+    assert_rejected_on_one_line(run(*arguments.split()))
+
+
+INVALID_RESPONSES = (SPITE.encode(), b'"' + SPITE.encode("unicode_escape") + b'"', b"[]", b"{}", b"5")
+ACCEPTED = (("peers list", b"[]"), ("leave", b"{}"), (f"peers revoke {ID_2}", b"{}"))
+"""A list can be empty, and for the other two commands the status code is the result."""
+INVALID_CASES = [
+    (arguments, answer)
+    for arguments in COMMANDS
+    for answer in INVALID_RESPONSES
+    if (arguments, answer) not in ACCEPTED and not arguments.startswith("monitor")  # it reconnects when a stream ends
+]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("answer", [SPITE.encode(), b'"' + SPITE.encode("unicode_escape") + b'"', b"[]", b"{}", b"5"])
-@pytest.mark.parametrize("arguments", COMMANDS)
+@pytest.mark.parametrize(("arguments", "answer"), INVALID_CASES)
 def test_invalid_response_is_rejected_on_one_line(agent: FakeAgent, run: Run, arguments: str, answer: bytes) -> None:
-    agent.routes = {route: Reply(200, answer) for route in agent.routes if "events" not in route}
-    result = run(*arguments.split())
-    list(lines_of(result.stdout))
-    list(lines_of(result.stderr))
+    agent.routes = {route: Reply(200, answer) for route in agent.routes}
+    assert_rejected_on_one_line(run(*arguments.split()))
 
 
 def rows() -> Sequence[ClusterRow]:
@@ -150,4 +162,6 @@ def rows() -> Sequence[ClusterRow]:
 def test_up_escapes_control_characters(capsys: pytest.CaptureFixture[str]) -> None:
     ClusterLines().show(rows(), ())
     FinalTable().show_converged(rows())
-    assert all(line.count(SHOWN) >= 6 for line in list(lines_of(capsys.readouterr().out))[1::2])
+    shown = list(lines_of(capsys.readouterr().out))[1::2]
+    assert shown
+    assert all(line.count(SHOWN) >= 6 for line in shown)
