@@ -23,9 +23,9 @@ from shoal.node.config.selector import SERF_MEMBER_KINDS, Selector, parse_select
 from shoal.node.events.event import Event
 from shoal.node.messaging.coalescer import HOLD_S_MAX, QUIET_S
 from shoal.node.runtime.host import wall_time
+from shoal.protocol.member_names import SUFFIX_LENGTH
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change
-from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
 from shoal.protocol.ulid import format_ulid, ulid_time_ms
 
 __all__ = ["MemberEvent", "MemberFeed", "Selector", "handler_specs", "parse_selector", "serf_tags"]

@@ -26,6 +26,7 @@ from shoal.api.nomad.answers import NomadLogFrame
 from shoal.api.nomad.member import check_region, leader_address
 from shoal.api.openapi.parameters import REGION
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.member_names import Label, find_listed
 from shoal.protocol.ulid import parse_ulid
 
 HEARTBEAT_S: Final = 1.0
@@ -77,10 +78,12 @@ class NomadMonitor(Handlers):
             raise InvalidRequest("Cannot target node and server simultaneously")
         local = self._facade.members.local()
         target = node_id or server_id
-        names = {local.id, str(UUID(bytes=parse_ulid(local.id))), local.name, f"{local.name}.{local.region}"}
+        if not target or find_listed(target, [local], lambda one: Label(one.id, one.name, one.region)):
+            return
+        aliases = {str(UUID(bytes=parse_ulid(local.id)))}
         if leader_address(self._facade, query.text("region")) == str(local.address):
-            names.add("leader")
-        if target and target not in names:
+            aliases.add("leader")
+        if target not in aliases:
             raise InvalidRequest(f"{quote_input(target)} is not this node: send the request to that node's own agent")
 
 

@@ -38,7 +38,7 @@ from shoal.node.journal.entry import (
     clip_all,
 )
 from shoal.node.runtime.host import wall_time
-from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
+from shoal.protocol.member_names import SUFFIX_LENGTH
 
 VERSION = 1
 PAGE_SIZE = 4_096

@@ -11,10 +11,12 @@ from shoal.cli.session import JsonObject, Session, agent_command
 from shoal.cli.signers import members_if_readable, warn_if_signer_left
 from shoal.client.error import ClientError, RefusedError
 from shoal.client.http import JOIN_TIMEOUT_S
+from shoal.client.members import find_member
 from shoal.client.typed import convert
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.config.text import split_items
 from shoal.protocol.escape import escape
+from shoal.protocol.member_names import Label, find_listed
 
 
 @click.command()
@@ -114,13 +116,12 @@ def _list_members(session: Session) -> MembersAnswer | None:
 def _look_up(response: MembersAnswer, node: str) -> tuple[str, str, str]:
     """Return a member's status, unambiguous label and ID. Raises Failure if it is unknown, which the route accepts."""
     rows = response["members"]
-    for row in rows:
-        if node in (row["name"], f"{row['name']}.{row['region']}") or node.upper() == row["id"]:
-            is_shared = sum(one["name"].partition("~")[0] == row["name"].partition("~")[0] for one in rows) > 1
-            label = f"{row['name']} ({row['id']} at {row['address']})" if is_shared else node
-            return row["status"], label, row["id"]
+    if (row := find_member(node, rows)) is not None:
+        is_shared = sum(one["name"].partition("~")[0] == row["name"].partition("~")[0] for one in rows) > 1
+        label = f"{row['name']} ({row['id']} at {row['address']})" if is_shared else node
+        return row["status"], label, row["id"]
     missing = response.get("missing", {})
-    if node.upper() in missing or node in missing.values():
+    if find_listed(node, missing, lambda id: Label(id, missing[id], region=None)) is not None:
         return "missing", node, ""
     raise Failure(f"no member is named {node!r}: `shoal members` lists them")
 

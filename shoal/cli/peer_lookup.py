@@ -18,6 +18,7 @@ from shoal.client.error import ClientError, UnreachableError
 from shoal.client.event_feed import EVENTS_PATH
 from shoal.client.exchange import Params
 from shoal.client.http import Client
+from shoal.client.members import find_member
 from shoal.protocol.escape import escape
 from shoal.protocol.license.utc_time import DAY_S
 from shoal.protocol.ulid import parse_ulid
@@ -106,9 +107,14 @@ def _is_interactive() -> bool:
 
 
 def _find(session: Session, name: str, listed: MembersAnswer) -> tuple[str, str]:
-    """Find a peer by the name that `shoal peers list` or `shoal members` shows."""
-    called = {row.get("id") for row in listed["members"] if row.get("name") == name}
-    found = [row for row in fetch_peers(session.client) if row.get("name") == name or row.get("id") in called]
+    """Find a peer by the display name that `shoal peers list` shows, or by any form of its member name."""
+    rows = fetch_peers(session.client)
+    ids_found = [row.get("id") for row in rows if row.get("name") == name]
+    member = find_member(name, listed["members"])
+    # A name that a list shows exactly wins over a derived form, such as `name.region`.
+    if member is not None and (member["name"] == name or not ids_found):
+        ids_found.append(member["id"])
+    found = [row for row in rows if row.get("id") in ids_found]
     peers = [(str(row.get("id")), str(row.get("address"))) for row in found]
     if not peers:
         raise Failure(f"no peer is named {name!r}: `shoal peers list` lists them")
@@ -123,10 +129,15 @@ def _find(session: Session, name: str, listed: MembersAnswer) -> tuple[str, str]
 def _former_holders(session: Session, name: str, id: str, listed: MembersAnswer) -> Iterator[tuple[str, float]]:
     """Yield each other ID that had this name within the last day, and when."""
     since = time.time() - DAY_S
+    wanted = [name]
+    member = find_member(name, listed["members"])
+    if member is not None and member["id"] == id:  # `n1.global` changes hands together with `n1`
+        wanted.append(member["name"])
     for row in (*map(dict, listed["members"]), *_past_events(session, listed["index"])):
         at = read_time(row.get("changed_at", row.get("time")))
         names = (str(row.get("name")).partition("~")[0], row.get("display_name"))
-        if name in names and row.get("id") != id and at is not None and at > since:
+        is_named = any(one in names for one in wanted)
+        if is_named and row.get("id") != id and at is not None and at > since:
             yield str(row.get("id")), at
 
 

@@ -26,6 +26,7 @@ from shoal.client.event_feed import EventFeed
 from shoal.client.exchange import DEFAULT_URL, HttpClient, Params, segment
 from shoal.client.inbox import MESSAGES_PATH, InboxReader
 from shoal.client.local_agent import client_from_environ
+from shoal.client.members import find_member
 from shoal.client.response import Response
 from shoal.client.service_watch import check_failover, watch_instances
 from shoal.client.stream import QUERIES_PATH, Stream, SyncQuery, open_stream, payload_fields
@@ -154,9 +155,9 @@ class Client(HttpClient):
         return self.request("GET", "/v1/cluster/members", params, answer=answers.MembersAnswer)
 
     def member(self, name: str) -> answers.MemberAnswer | None:
-        """Return the member with this name or ID, or None."""
+        """Return the member with this name, `name.region` or ID, or None."""
         name = as_text("a member's name or ID", name)
-        return next((one for one in self.members()["members"] if name in (one["name"], one["id"])), None)
+        return find_member(name, self.members()["members"])
 
     def join(self, addresses: Addresses, timeout: float = JOIN_TIMEOUT_S) -> int:
         """Make the agent join through one gossip address or several. Return how many of them responded.

@@ -21,6 +21,7 @@ from shoal.node.arguments import (
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.messaging.values import Message
+from shoal.protocol.member_names import Label, find_listed
 
 T = TypeVar("T")
 
@@ -94,12 +95,12 @@ class BaseCluster:
         return [member for member in self._bridge.view.members() if not wanted or member.status in wanted]
 
     def member(self, name: str) -> Member | None:
-        """Return the member with this name or ID, or None.
+        """Return the member with this name, `name.region` or ID, or None.
 
         On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
         """
         name = identify(name or "")
-        return next((member for member in self.members() if name in (member.name, member.id)), None)
+        return find_listed(name, self.members(), lambda one: Label(one.id, one.name, one.region))
 
     @property
     def local(self) -> Member:

@@ -173,7 +173,7 @@ class Node(BaseNode):
         """Created on first use, because keeping it current costs time."""
 
     def member(self, name: str) -> Member | None:
-        """Return the member with this name or ID, or None."""
+        """Return the member with this name, `name.region` or ID, or None."""
         found = self.member_list.find(identify(name or ""))
         return None if found is None else self.member_list.member(found.id)
 

@@ -7,10 +7,9 @@ none is live, the newest owns it. The others are shown as `name~last4`, with the
 from bisect import bisect_left, insort
 from collections.abc import Callable, MutableMapping, Sequence
 
+from shoal.protocol.member_names import SUFFIX_LENGTH, find_by_id, find_by_name
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import ULID_TEXT_LENGTH, MemberId, format_ulid, parse_ulid
-
-SUFFIX_LENGTH = 4
 
 Rank = tuple[bool, MemberId]
 """(whether the member is gone, its id). Live members sort first."""
@@ -104,14 +103,7 @@ class NameIndex:
 
     def find(self, text: str, get: Lookup) -> Member | None:
         """Find a member by id, name, `name~last4` or "name.region". A shared name finds its owner."""
-        if len(text) == ULID_TEXT_LENGTH:
-            try:
-                member = get(MemberId(parse_ulid(text)))
-            except ValueError:
-                member = None
-            if member is not None:
-                return member
-        return self._find_spelled(text, get, lambda name: (name,))
+        return find_by_id(text, get) or self._find_spelled(text, get, lambda name: (name,))
 
     def find_in_any_case(self, text: str, get: Lookup) -> Member | None:
         """Find a member like `find`, ignoring case. If several names match, the best rank wins."""
@@ -128,10 +120,11 @@ class NameIndex:
         return sorted(names, key=lambda one: self._claimants[one][0])
 
     def _find_spelled(self, text: str, get: Lookup, spelled: Callable[[str], Sequence[str]]) -> Member | None:
-        return (
-            self._find_named(text, get, spelled)
-            or self._find_suffixed(text, get, spelled)
-            or self._find_in_region(text, get, spelled)
+        return find_by_name(
+            text,
+            holder=lambda name: self._find_named(name, get, spelled),
+            suffixed=lambda name, suffix: self._find_suffixed(name, suffix, get, spelled),
+            region_of=lambda member: dict(member.record.tags).get("region"),
         )
 
     def _find_named(self, name: str, get: Lookup, spelled: Callable[[str], Sequence[str]]) -> Member | None:
@@ -141,22 +134,14 @@ class NameIndex:
                 return member
         return None
 
-    def _find_suffixed(self, text: str, get: Lookup, spelled: Callable[[str], Sequence[str]]) -> Member | None:
-        name, tilde, suffix = text.rpartition("~")
-        if not tilde:
-            return None
+    def _find_suffixed(
+        self, name: str, suffix: str, get: Lookup, spelled: Callable[[str], Sequence[str]]
+    ) -> Member | None:
         try:
             end = parse_ulid(suffix.rjust(ULID_TEXT_LENGTH, "0"))[-2:]
         except ValueError:
             return None
         for id in (id for one in spelled(name) for id in self.ids(one)):
-            if id.endswith(end) and format_ulid(id)[-SUFFIX_LENGTH:] == suffix.upper():  # formats only likely matches
+            if id.endswith(end) and format_ulid(id)[-SUFFIX_LENGTH:] == suffix:  # formats only likely matches
                 return get(id)
         return None
-
-    def _find_in_region(self, text: str, get: Lookup, spelled: Callable[[str], Sequence[str]]) -> Member | None:
-        plain, dot, region = text.rpartition(".")
-        if not dot:
-            return None
-        member = self._find_named(plain, get, spelled) or self._find_suffixed(plain, get, spelled)
-        return member if member and dict(member.record.tags).get("region") == region else None

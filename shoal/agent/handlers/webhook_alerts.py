@@ -25,8 +25,8 @@ from shoal.api.facade.members import MemberView
 from shoal.api.facade.status.tally import ServiceKey
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.runtime.scheduler import run_job, yield_if_busy
+from shoal.protocol.member_names import SUFFIX_LENGTH
 from shoal.protocol.status import Status
-from shoal.protocol.swim.members.name_index import SUFFIX_LENGTH
 from shoal.protocol.ulid import MemberId, parse_ulid
 
 ALERT_NAME = "ShoalMemberFailed"

@@ -100,9 +100,24 @@ def test_peers_are_found_by_member_name_and_by_display_name(agent: FakeAgent, ru
     _listing(agent, member(ID_1, "n1", is_local=True), member(ID_2, "n2"), shown={ID_2: "Rack 3"})
     agent.answer(f"GET {PEERS}/{ID_2}", peer(ID_2, "n2"))
     agent.answer(f"PUT {PEERS}/{ID_2}", peer(ID_2, "n2"))
-    for name in ("n2", "Rack 3"):
+    for name in ("n2", "n2.global", "Rack 3"):
         assert ID_2 in run("peers", "get", name).stdout
         assert run("peers", "update", name, "--name", "x").exit_code == 0
+
+
+def test_display_name_wins_over_a_name_with_its_region(agent: FakeAgent, run: Run) -> None:
+    _listing(agent, member(ID_2, "n2"), member(ID_3, "n3"), shown={ID_3: "n2.global"})
+    agent.answer(f"GET {PEERS}/{ID_3}", peer(ID_3, "n3"))
+    assert ID_3 in run("peers", "get", "n2.global").stdout
+
+
+def test_peers_delete_rejects_a_name_that_changed_hands_even_with_its_region(agent: FakeAgent, run: Run) -> None:
+    former = member(ID_3, "n2", "left", changed_at=moment(time.time())) | {"name": f"n2~{ID_3[-4:]}"}
+    _listing(agent, member(ID_2, "n2"), former)
+    result = run("peers", "delete", "n2.global", "--yes", ID_2)
+    assert result.exit_code == 1
+    assert ID_3 in result.stderr
+    assert {asked.method for asked in agent.asked} == {"GET"}
 
 
 def test_ambiguous_peer_name_requires_an_id(agent: FakeAgent, run: Run) -> None:

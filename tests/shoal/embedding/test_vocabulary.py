@@ -232,3 +232,11 @@ def test_failover_lookups_skip_critical_instances(call, interfaces):
     for name in ("blocking", "client"):
         with interfaces[name].watch_service("queue", failover=True) as lists:
             assert len(next(lists)) == 1
+
+
+def test_member_is_found_by_every_form_of_its_name(call, interfaces):
+    id = interfaces["blocking"].local.id
+    for text in ("n1", "n1.global", id, id.lower(), f"n1~{id[-4:]}", f"n1~{id[-4:].lower()}.global"):
+        assert call("member", text) is not None, text
+    for text in ("", "n1.", "n1.europe", "N1", "n1~", "n1.global.global"):
+        assert call("member", text) is None, text
