@@ -2,6 +2,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
+  - defaults.yaml
   - service.yaml
   - service-http.yaml
   - service-register.yaml

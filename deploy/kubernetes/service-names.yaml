@@ -1,9 +1,11 @@
-# Not a Kubernetes object. It tells Kustomize which annotations of the pods refer to a Service, so that the pods follow
+# Not a Kubernetes object. It tells Kustomize which settings and annotations refer to a Service, so that the pods follow
 # an overlay's namePrefix or nameSuffix.
 nameReference:
   - kind: Service
     version: v1
     fieldSpecs:
+      - kind: ConfigMap
+        path: data/SHOAL_JOIN
       - kind: StatefulSet
         path: spec/template/metadata/annotations/shoal.headless-service
       - kind: StatefulSet

@@ -43,18 +43,21 @@ spec:
         - name: shoal
           image: shoal
           imagePullPolicy: IfNotPresent # kind, k3s and minikube can load an image without a registry
+          # A later source overrides an earlier one.
           envFrom:
+            - configMapRef:
+                name: shoal-defaults
             # Settings of your own, including the two that make a token work on every pod.
             - configMapRef:
                 name: shoal-settings
                 optional: true
+          # `env` overrides both ConfigMaps, so it has only the values that depend on the pod. Defaults belong in
+          # defaults.yaml.
           env:
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            - name: CLUSTER_DOMAIN
-              value: cluster.local
             - name: HEADLESS_SERVICE
               valueFrom:
                 fieldRef:
@@ -76,25 +79,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            - name: SHOAL_JOIN
-              value: $(HEADLESS_SERVICE) # resolves to all pods
-            - name: SHOAL_JOIN_REQUIRED
-              value: "true" # a pod that cannot reach the others gets no clients
-            - name: SHOAL_OFFER_METRICS
-              value: "true"
-            - name: SHOAL_STOP_GRACE
-              value: 60s # time to reschedule a pod and pull its image
-            - name: SHOAL_KEY_FILE
-              value: /keys/cluster.key
-            # Listen beyond loopback for the kubelet's probes. With ACLs on, most routes need a token, but the probes
-            # and a few read-only routes do not; docs/tokens.md lists them.
-            - name: SHOAL_HTTP
-              value: "[::]:4646" # IPv6 and IPv4
-            - name: SHOAL_ACL
-              value: "true"
-            - name: SHOAL_JOIN_REQUIRES_TOKEN
-              value: "true"
-            # The DNS names of the Services and the pods, in every form that a client's search path completes.
+            # The DNS names of the Services and the pods, in every form that a client's search path completes, and then
+            # the names from the ConfigMaps.
             - name: SHOAL_HTTP_ALLOWED_HOSTS
               value: >-
                 $(SHOAL_NAME), $(SHOAL_NAME).$(POD_NAMESPACE),
@@ -107,7 +93,8 @@ spec:
                 $(HTTP_SERVICE).$(POD_NAMESPACE).svc, $(HTTP_SERVICE).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
                 $(REGISTER_SERVICE), $(REGISTER_SERVICE).$(POD_NAMESPACE),
                 $(REGISTER_SERVICE).$(POD_NAMESPACE).svc, $(REGISTER_SERVICE).$(POD_NAMESPACE).svc.$(CLUSTER_DOMAIN),
-                *.$(POD_NAMESPACE).pod, *.$(POD_NAMESPACE).pod.$(CLUSTER_DOMAIN)
+                *.$(POD_NAMESPACE).pod, *.$(POD_NAMESPACE).pod.$(CLUSTER_DOMAIN),
+                $(SHOAL_HTTP_ALLOWED_HOSTS)
           ports:
             - name: gossip-udp
               containerPort: 7946

@@ -13,6 +13,7 @@ from tests.support import ROOT
 DEPLOY = ROOT / "deploy"
 SCHEMAS = Path(__file__).parent / "schemas"
 KUBERNETES = DEPLOY / "kubernetes"
+SETTINGS = "shoal-settings"
 
 
 def read_yaml(file: Path) -> Any:
@@ -42,13 +43,26 @@ def pod_container() -> dict[str, Any]:
     return dict(container)
 
 
-def pod_environ(name: str, namespace: str = "default", ip: str = "127.0.0.1") -> dict[str, str]:
-    """Return the variables of a pod's container, as Kubernetes sets them: `$(NAME)` refers to an earlier one."""
+def pod_environ(
+    name: str, namespace: str = "default", ip: str = "127.0.0.1", settings: dict[str, str] | None = None
+) -> dict[str, str]:
+    """Return the variables of a pod's container, given the data of the operator's ConfigMap `shoal-settings`.
+
+    The kubelet copies the sources of `envFrom` in order and without expansion, and then applies `env` in order. The
+    last value of a variable wins. In `env`, `$(NAME)` is the value so far, and stays as written if there is none.
+    """
     fields = {"metadata.name": name, "metadata.namespace": namespace, "status.podIP": ip}
     for key, value in read_kind("StatefulSet")["spec"]["template"]["metadata"]["annotations"].items():
         fields[f"metadata.annotations['{key}']"] = value
+    container = pod_container()
     environ: dict[str, str] = {}
-    for each in pod_container()["env"]:
+    for source in container["envFrom"]:
+        config_map = source["configMapRef"]["name"]
+        if config_map == SETTINGS:
+            environ |= settings or {}
+        else:
+            environ |= read_kind("ConfigMap", config_map)["data"]
+    for each in container["env"]:
         if "value" in each:
             environ[each["name"]] = re.sub(r"\$\((\w+)\)", lambda found: environ.get(found[1], found[0]), each["value"])
         else:

@@ -96,7 +96,7 @@ def test_join_requires_a_token_on_every_listener(pod: AgentProcess) -> None:
 
 
 def test_documented_token_works_on_every_pod_and_a_scale_down_fails_nobody(tmp_path: Path) -> None:
-    (source,) = pod_container()["envFrom"]
+    *_, source = pod_container()["envFrom"]
     command = (DEPLOY / "README.md").read_text().split(f"create configmap {source['configMapRef']['name']} ")[1]
     operator_key = str(tmp_path / "operator.key")
     public_key = run(sys.executable, "-m", "shoal", "keys", "operator", operator_key).stdout.split()[-1]
@@ -104,7 +104,8 @@ def test_documented_token_works_on_every_pod_and_a_scale_down_fails_nobody(tmp_p
     write_key_file(tmp_path / "cluster.key")
     settings |= {"SHOAL_KEY_FILE": str(tmp_path / "cluster.key"), "SHOAL_JOIN": ""}
     names = ("shoal-0", "shoal-1", "shoal-2")
-    first, second, last = pods = [AgentProcess(name, tmp_path, environ=pod_environ(name) | settings) for name in names]
+    pods = [AgentProcess(name, tmp_path, environ=pod_environ(name, settings=settings)) for name in names]
+    first, second, last = pods
     try:
         first.start()
         second.start(join=[first.gossip])

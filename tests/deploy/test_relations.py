@@ -191,7 +191,7 @@ def test_kustomize_builds_the_base(closed_address: str) -> None:
     built = run("kubectl", "kustomize", f"--server=http://{closed_address}", KUBERNETES)
     assert built.returncode == 0, built.stderr
     assert set(re.findall(r"^kind: (\w+)$", built.stdout, re.MULTILINE)) == {
-        "Service", "StatefulSet", "PodDisruptionBudget",
+        "ConfigMap", "Service", "StatefulSet", "PodDisruptionBudget",
     }  # fmt: skip
 
 

@@ -22,6 +22,7 @@ class Namespace:
     """A namespace with the `restricted` Pod Security level, and a working directory with a copy of deploy/."""
 
     def __init__(self, sandbox, name):
+        self.name = name
         self.directory = sandbox.directory / name
         self.use_manifests(DEPLOY)
         config = shutil.copy(sandbox.directory / ".kube/config", self.directory)
@@ -51,6 +52,11 @@ class Namespace:
 
     def address_of(self, pod):
         return self.get("pods")[pod]["status"]["podIP"]
+
+    def environ_of(self, pod):
+        """Return the variables of a pod's container."""
+        entries = self.run(f"kubectl exec {pod} -- env --null").split("\0")
+        return dict(entry.split("=", 1) for entry in entries if entry)
 
     def shoal(self, pod, arguments):
         """Return the JSON that a command prints in a pod, or an empty dictionary if the pod is not running."""

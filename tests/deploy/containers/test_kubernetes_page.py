@@ -1,5 +1,6 @@
 """The Kubernetes guide's own commands, under a real kubelet."""
 
+import json
 import re
 import time
 from collections import Counter
@@ -11,30 +12,32 @@ from tests.deploy.containers import programs
 from tests.deploy.containers.images import BASE
 from tests.deploy.containers.namespace import PODS, Namespace, guide
 from tests.deploy.containers.sandbox import open_sandbox
-from tests.deploy.manifest import DEPLOY, KUBERNETES, read_yaml
+from tests.deploy.manifest import DEPLOY, KUBERNETES, SETTINGS, pod_environ, read_yaml
 from tests.support.environment import export
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-OLD_VERSION = "0.7.0"
-OLD_COMMIT = "bcfd35b1"
+OLD_COMMITS = {"0.7.0": "bcfd35b1", "0.8.0": "a6ffa5e8"}
 DNS_CACHE_S = 30
 NUMBERS = count(1)
 
 
 @pytest.fixture(scope="module")
-def old_source(tmp_path_factory):
-    return export(OLD_COMMIT, tmp_path_factory.mktemp("old"))
+def old_sources(tmp_path_factory):
+    return {version: export(commit, tmp_path_factory.mktemp("old")) for version, commit in OLD_COMMITS.items()}
 
 
 @pytest.fixture(scope="module")
-def kubernetes(runtimes, builder, old_source):
+def kubernetes(runtimes, builder, old_sources):
     pause = "localhost/pause:latest"
     prometheus = read_yaml(KUBERNETES / "prometheus.yaml")["spec"]["template"]["spec"]["containers"][0]["image"]
     builder.assemble(pause, BASE, {}, ["sleep", "infinity"])
     builder.assemble(prometheus, BASE, {programs.DIRECTORY / "usr/bin/prometheus": "/usr/bin/"}, ["prometheus"])
-    builder.build(old_source, f"shoal:{OLD_VERSION}")
-    archives = [builder.save(name) for name in (pause, prometheus, "shoal:latest", f"shoal:{OLD_VERSION}")]
+    images = [pause, prometheus, "shoal:latest"]
+    for version, source in old_sources.items():
+        builder.build(source, f"shoal:{version}")
+        images.append(f"shoal:{version}")
+    archives = [builder.save(name) for name in images]
     with open_sandbox("kubernetes", archives) as sandbox:
         yield sandbox
 
@@ -149,8 +152,8 @@ def test_renamed_overlay_grows_from_one_replica(namespace):
         namespace.run(f"kubectl exec a-shoal-z-1 -- shoal health --http http://{host}:4646")
 
 
-def test_pods_of_an_older_release_upgrade_in_place(namespace, old_source):
-    namespace.use_manifests(old_source / "deploy", OLD_VERSION)
+def test_pods_of_an_older_release_upgrade_in_place(namespace, old_sources):
+    namespace.use_manifests(old_sources["0.7.0"] / "deploy", "0.7.0")
     namespace.run(*guide("Kubernetes"))
     ids = namespace.wait_for_cluster()
     with namespace.forwarded() as run:
@@ -163,3 +166,39 @@ def test_pods_of_an_older_release_upgrade_in_place(namespace, old_source):
     assert {pod["spec"]["containers"][0]["image"] for pod in namespace.get("pods").values()} == {"shoal:latest"}
     namespace.start_app()
     assert "web" in namespace.run("kubectl exec app -- shoal services --http http://shoal-http:4646")
+
+
+def test_settings_that_0_8_0_ignored_take_effect_in_an_upgrade(namespace, old_sources):
+    namespace.use_manifests(old_sources["0.8.0"] / "deploy", "0.8.0")
+    install_until(namespace, "kubectl apply")
+    overrides = {"SHOAL_JOIN": f"shoal.{namespace.name}.svc.cluster.local", "SHOAL_STOP_GRACE": "90s"}
+    patch = {"data": overrides | {"SHOAL_HTTP_ALLOWED_HOSTS": "shoal.example.com"}}
+    namespace.run(f"kubectl patch configmap {SETTINGS} --patch-file /dev/stdin", json.dumps(patch))
+    settings = namespace.get("configmaps")[SETTINGS]
+    apply = guide("Update the pods")[0]
+    namespace.run(apply)
+    ids = namespace.wait_for_cluster()
+    assert not overrides.items() & namespace.environ_of("shoal-0").items()
+
+    _, _, create_token, example = guide("Connect clients")
+    with namespace.forwarded() as run:
+        run(create_token)
+    namespace.start_app()
+    namespace.run("kubectl exec --stdin app -- sh -e", example)
+    _, heartbeat_url, lookup_url = re.findall(r"--http (\S+)", example)
+    log = namespace.directory / "client.log"
+    with namespace.poll_from_app(lookup_url, heartbeat_url, log) as client:
+        namespace.wait("the client polls", log.read_text)
+        namespace.use_manifests(DEPLOY)
+        namespace.run(apply)
+        assert namespace.wait_for_cluster() == ids
+        assert client.poll() is None
+    assert set(log.read_text().splitlines()) == {"ok"}
+
+    assert namespace.get("configmaps")[SETTINGS] == settings
+    for pod in PODS:
+        address = namespace.address_of(pod)
+        expected = pod_environ(pod, namespace.name, address, settings["data"]) | overrides
+        assert expected.items() <= namespace.environ_of(pod).items()
+        namespace.run(f"curl --silent --fail --header 'Host: shoal.example.com' http://{address}:4646/livez")
+    assert overrides["SHOAL_JOIN"] in namespace.run(*guide("Change settings"))
