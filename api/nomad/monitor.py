@@ -78,7 +78,10 @@ class NomadMonitor(Handlers):
             raise InvalidRequest("Cannot target node and server simultaneously")
         local = self._facade.members.local()
         target = node_id or server_id
-        if not target or find_listed(target, [local], lambda one: Label(one.id, one.name, one.region)):
+        if not target:
+            return
+        named = find_listed(target, [local], lambda one: Label(one.id, one.name, one.region))
+        if named is not None:
             return
         aliases = {str(UUID(bytes=parse_ulid(local.id)))}
         if leader_address(self._facade, query.text("region")) == str(local.address):
