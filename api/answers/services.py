@@ -145,9 +145,17 @@ class NodeHealthAnswer(TypedDict):
     service_tags: NotRequired[Mapping[str, Sequence[str]]]
     """In a list with `?detail=true`, the tags of the instances that have `required_tags`, if any, by instance ID."""
     datacenter: NotRequired[str]
-    """In a list with `?detail=true`, the node's datacenter. Older agents omit it."""
+    """The datacenter of an external node, or of any node in a list with `?detail=true`. Older agents omit it."""
     failing_checks: NotRequired[Sequence[FailingCheckAnswer]]
     """In a list with `?detail=true`, the checks that are not passing, including maintenance."""
+    external: NotRequired[bool]
+    """Present and true for an external node. Older agents omit it, and the fields below."""
+    address: NotRequired[str]
+    """The address of an external node."""
+    tagged_addresses: NotRequired[Mapping[str, str]]
+    """The other addresses of an external node, by tag."""
+    meta: NotRequired[Mapping[str, str]]
+    """The metadata of an external node."""
 
 
 class NodesAnswer(TypedDict):

@@ -276,7 +276,7 @@ def show_node(catalog: CatalogView, node: CatalogNode, is_redacted: bool = False
 
 def _node_health(node: CatalogNode, service_count: int, checks: Sequence[ListedCheck]) -> NodeHealthAnswer:
     statuses = Counter(one.check.status for one in checks if not one.check.is_maintenance)
-    return {
+    health: NodeHealthAnswer = {
         "node": node.name,
         "node_id": node.member_id,
         "status": worst_status(checks),
@@ -285,6 +285,13 @@ def _node_health(node: CatalogNode, service_count: int, checks: Sequence[ListedC
         "failing": statuses.total() - statuses[CheckStatus.PASSING],
         "critical": statuses[CheckStatus.CRITICAL],
     }
+    if node.is_external:  # for a member, the member list has these details
+        health["external"] = True
+        health["datacenter"] = node.datacenter
+        health["address"] = node.address.host
+        health["tagged_addresses"] = node.tagged_addresses
+        health["meta"] = node.meta
+    return health
 
 
 def instance_answer(instance: Instance, checks: Iterable[ListedCheck]) -> InstanceAnswer:

@@ -79,6 +79,16 @@ async def test_each_site_reads_its_own_node(sites):
     assert [one["datacenter"] for one in (await sites.get("cluster/nodes/db1"))["instances"]] == ["east"]
 
 
+async def test_native_api_describes_external_nodes(sites):
+    await sites.expect("east", "west")
+    nodes = (await sites.get("cluster/nodes"))["nodes"]
+    external = [one for one in nodes if one.get("external")]
+    assert {one["datacenter"]: one["address"] for one in external} == ADDRESSES
+    assert [one for one in nodes if "address" in one] == external
+    for one in external:
+        assert one.items() <= (await sites.get(f"cluster/nodes/{one['node_id']}")).items()
+
+
 @pytest.mark.parametrize(("writer", "other"), [("east", "west"), ("west", "east")])
 @pytest.mark.parametrize(
     ("path", "body"),
