@@ -1,7 +1,8 @@
 // The Security tab: this node's protections, the IDs of the cluster keys, revoked members and the license.
 
 import { change, read } from "./api.js";
-import { badge, make, prose, redraw, statusMark, table, terms } from "./dom.js";
+import { badge, make, redraw, statusMark, table, terms } from "./dom.js";
+import { prose } from "./prose.js";
 import { localizeTimes } from "./time.js";
 
 /** For each field of the status's `security`: its title, and what it means when on and when off. */
@@ -9,7 +10,8 @@ const PROTECTIONS = {
   acl: ["ACL", "API requests need a token with the right scope.",
     "Anyone who can reach the HTTP port can read the cluster's state and register services. To require tokens, set `--acl`."],
   tls: ["TLS", "HTTP connections are encrypted.",
-    "HTTP requests and their tokens are sent in the clear. To encrypt them, set `--http-tls-cert` and `--http-tls-key`."],
+    "HTTP requests and their tokens are sent in the clear. To encrypt them with automatic certificates, create a CA with `shoal init --tls DIR`, "
+    + "set `--http-tls-ca` to its `ca.pem` on every node, and put its `ca.key` beside that file on at least one."],
   operator_key: ["Operator key", "Revocations and cluster key changes must be signed with the operator key.",
     "Any member can revoke others and change the cluster key. To prevent that, run `shoal keys operator` and set `--revocation-operator-key` on every node."],
 };
@@ -82,7 +84,7 @@ export class AccessView {
   }
 
   #refusal(error) {
-    if (!error.needsToken || this.#cluster.isStale) return make("p", { class: "hint" }, statusMark("unknown", "Unknown."), " ", error.explanation);
+    if (!error.needsToken || this.#cluster.isStale) return make("p", { class: "hint" }, statusMark("unknown", "Unknown."), " ", prose(error.explanation));
     const offer = async () => {
       await this.#logIn("Viewing this section requires an admin token.");
       await this.render();

@@ -2,6 +2,7 @@
 // browsers allow only six connections to a host, of which each open dashboard already holds one for its event stream.
 
 import { read } from "./api.js";
+import { ExternalNodes } from "./external.js";
 import { readVerdicts } from "./verdicts.js";
 
 const POLL_MS = 2000;
@@ -13,6 +14,7 @@ const SPELLINGS_MAX = 8;
 export class Catalog extends EventTarget {
   /** The nodes with failing checks or in maintenance, by ID. */
   unhealthy = new Map();
+  external = new ExternalNodes();
   /** Why the latest poll failed, or null. */
   error = null;
   #cluster;
@@ -54,6 +56,7 @@ export class Catalog extends EventTarget {
     this.#index = index;
     this.error = error;
     this.unhealthy = new Map(nodes.filter((node) => node.status !== "passing").map((node) => [node.node_id, node]));
+    this.external = new ExternalNodes(nodes);
     this.#polls += 1;
     // This is the most frequent request, so it is the first to notice a frozen node or a revoked token.
     const concernsEveryView = error && (!error.status || error.status === 401);

@@ -1,6 +1,7 @@
 // Confirmation dialogs for admin actions. Each explains its effect, and requires a typed name and an admin token.
 
 import { make } from "./dom.js";
+import { prose } from "./prose.js";
 
 export class Changes {
   #dialog;
@@ -32,7 +33,7 @@ export class Changes {
         await this.#run(() => run(why?.value ?? ""));
         this.#dialog.close();
       } catch (error) {
-        failure.textContent = error.message;
+        failure.replaceChildren(...prose(error.message, [name, why?.value ?? ""]));
         confirm.disabled = typed.disabled = false;
       }
     };

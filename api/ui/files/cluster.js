@@ -49,6 +49,11 @@ export class Cluster extends EventTarget {
     return this.about.cluster_id?.slice(-6).toLowerCase();
   }
 
+  /** This node's datacenter, in lowercase. */
+  get datacenter() {
+    return this.members.get(this.about.local_id)?.datacenter?.toLowerCase() ?? "";
+  }
+
   /** Whether the node has stopped responding or no longer accepts the token, so that anything may have changed. */
   get isStale() {
     return !!this.error;
@@ -140,7 +145,7 @@ export class Cluster extends EventTarget {
     if (request?.version !== version) {
       const response = read(`/v1/cluster/explain/${encodeURIComponent(id)}`).catch((error) => {
         if (error.status !== 404) cache.delete(id);
-        return { error: error.message };
+        return { error: error.needsToken ? error.explanation : error.message };
       });
       request = { version, response };
     }

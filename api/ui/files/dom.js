@@ -49,7 +49,7 @@ export function badge(status, text = status) {
   return make("span", { class: `status badge ${status}` }, text);
 }
 
-/** Stand in for a view that has no data, and give the reason. */
+/** Stand in for a view that has no data, and give the reason, which is text or a list of children. */
 export function unknownNotice(title, reason) {
   return make("div", { class: "empty" }, statusMark("unknown", title), reason ? make("p", {}, reason) : null);
 }
@@ -81,11 +81,6 @@ export function terms(pairs) {
   return pairs
     .filter(([, value]) => value !== null && value !== undefined && value !== "")
     .map(([term, value]) => make("div", {}, make("dt", {}, term), make("dd", {}, value)));
-}
-
-/** Return a text as children for `make`, with the parts in backticks as code. */
-export function prose(text) {
-  return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? make("code", {}, part) : part));
 }
 
 /** Format a round-trip time in milliseconds. */

@@ -3,6 +3,7 @@
 import { datacenterOf } from "./datacenter.js";
 import { badge, byName, counted, make, redraw, statusMark, terms } from "./dom.js";
 import { link } from "./location.js";
+import { prose } from "./prose.js";
 import { verdictOf } from "./status.js";
 import { timestamp } from "./time.js";
 
@@ -96,7 +97,7 @@ export class HeaderView {
     place("stale").hidden = !isStale;
     redraw(place("stale"), isStale && [reason, heardAt], () => (isStale ? [
       statusMark("unknown", "The cluster's state is unknown."),
-      ` ${reason} The last update was at `, make("time", {}, timestamp(heardAt)), ". ",
+      prose(` ${reason} The last update was at `), make("time", {}, timestamp(heardAt)), ". ",
       error.needsToken && make("button", { onclick: () => this.#logIn(reason) }, "Sign in"),
     ] : []));
   }

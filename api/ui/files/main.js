@@ -1,4 +1,4 @@
-// The dashboard: six views of one cluster, and the member panel. The URL says what is shown (see location.js).
+// The dashboard: six views of one cluster, and the panel of a member or external node. The URL says what is shown (see location.js).
 
 import { AccessView } from "./access.js";
 import { useCode, useToken } from "./api.js";
@@ -12,6 +12,7 @@ import { HeaderView } from "./header.js";
 import { current, go, link } from "./location.js";
 import { MembersView } from "./members.js";
 import { OverviewView } from "./overview.js";
+import { prose } from "./prose.js";
 import { ServicesView } from "./services.js";
 import { Status } from "./status.js";
 import { TimelineView } from "./timeline.js";
@@ -25,10 +26,10 @@ const header = new HeaderView(cluster, catalog, clusterStatus, logIn);
 const details = new DetailsView(place("details"), cluster, catalog, changes, closePanel);
 const choose = (id) => go(panelLink(id));
 const views = {
-  overview: new OverviewView(place("overview"), cluster, catalog, clusterStatus, logIn),
+  overview: new OverviewView(place("overview"), cluster, catalog, clusterStatus, logIn, findExternal),
   members: new MembersView(place("members"), cluster, catalog, choose),
-  services: new ServicesView(place("services"), cluster, catalog, (id) => (cluster.members.has(id) ? panelLink(id) : null)),
-  timeline: new TimelineView(place("timeline"), cluster, logIn),
+  services: new ServicesView(place("services"), cluster, catalog, nodeLink),
+  timeline: new TimelineView(place("timeline"), cluster, catalog, logIn),
   distances: new DistancesView(place("distances"), cluster, choose),
   access: new AccessView(place("access"), cluster, clusterStatus, changes, logIn),
 };
@@ -42,11 +43,18 @@ function openView() {
   return Object.keys(views).find((name) => (URL_NAMES[name] ?? name) === tab) ?? fallback;
 }
 
-/** Return the ID of the member in the URL: #members/NAME, or ?member=NAME on any other tab. */
-function chosenMember() {
+/** Return how the URL names a node: #members/NAME, or ?member=NAME on any other tab. */
+function wantedNode() {
   const { item, params } = current();
-  const wanted = (openView() === "members" ? item : params.get("member")) ?? "";
+  return (openView() === "members" ? item : params.get("member")) ?? "";
+}
+
+/** Return the ID of the member or external node in the URL. */
+function chosenNode() {
+  const wanted = wantedNode();
   if (!wanted || cluster.members.has(wanted)) return wanted;
+  const external = findExternal(wanted);
+  if (external) return external.id;
   const named = membersNamed(wanted);
   return (named.find((member) => member.status === "alive") ?? named[0])?.id ?? wanted;
 }
@@ -55,17 +63,38 @@ function membersNamed(name) {
   return [...cluster.members.values()].filter((member) => member.name === name);
 }
 
-/** Return the current URL with a member's panel open, or with none if `id` is empty. An ambiguous name becomes an ID. */
+/** Return the external node that an ID or a name refers to. A member has the first claim to a name, unless it has left. */
+function findExternal(wanted) {
+  const external = catalog.external.get(wanted) ?? catalog.external.named(wanted, cluster.datacenter);
+  const isMember = external && membersNamed(wanted).some((member) => member.status !== "left");
+  return isMember ? undefined : external;
+}
+
+/** Return the link to the panel of a node of the catalog, or null if this page does not know the node yet. */
+function nodeLink(catalogId) {
+  const node = cluster.members.get(catalogId) ?? catalog.external.get(catalogId);
+  return node ? panelLink(node.id) : null;
+}
+
+/** Return the current URL with a node's panel open, or with none if `id` is empty. An ambiguous name becomes an ID. */
 function panelLink(id) {
   const name = cluster.members.get(id)?.name;
-  const member = name && membersNamed(name).length === 1 ? name : id;
+  const isUnambiguous = name && membersNamed(name).length === 1 && !findExternal(name);
+  const member = isUnambiguous ? name : id;
   const { tab, item, params } = current();
   const filters = Object.fromEntries(params);
   return openView() === "members" ? link("members", member, filters) : link(tab, item, { ...filters, member });
 }
 
+/** Draw the panel. An external node's ID replaces its name in the URL, or a namesake could later take over the panel. */
+function renderPanel() {
+  const id = chosenNode();
+  if (id !== wantedNode() && catalog.external.get(id)) history.replaceState(null, "", panelLink(id));
+  return details.render(id);
+}
+
 function closePanel() {
-  const id = chosenMember();
+  const id = chosenNode();
   go(panelLink(""));
   document.querySelector(`tr[data-id="${CSS.escape(id)}"]`)?.focus();
 }
@@ -80,11 +109,10 @@ async function render() {
   }
   if (!cluster.about.local_id) return; // not signed in or not loaded yet
   header.render(name);
-  const chosen = chosenMember();
   try {
-    await Promise.all([details.render(chosen), name === "members" ? views.members.render(chosen) : views[name].render()]);
+    await Promise.all([renderPanel(), name === "members" ? views.members.render(chosenNode()) : views[name].render()]);
   } catch (error) {
-    place(name).replaceChildren(make("p", { class: "empty" }, error.message));
+    place(name).replaceChildren(make("p", { class: "empty" }, prose(error.message)));
   }
 }
 
@@ -125,7 +153,7 @@ cluster.addEventListener("transition", () => clusterStatus.error?.needsToken || 
 catalog.addEventListener("poll", ({ detail }) => {
   const view = openView();
   if (view === "services" || (detail.isChanged && ["overview", "members", "timeline"].includes(view))) render();
-  else details.render(chosenMember());
+  else renderPanel();
   if (detail.isChanged) header.render(openView());
 });
 cluster.addEventListener("stream", () => {

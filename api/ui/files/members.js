@@ -1,16 +1,18 @@
 // The member table. Only visible rows are in the DOM, so ten thousand members scroll as smoothly as ten.
+// A search also finds external nodes, which have their own count.
 
 import { HEALTH } from "./checks.js";
 import { DatacenterFilter, datacenterOf, inSelectedDatacenter } from "./datacenter.js";
 import { badge, byName, counted, make, redraw, roundTrip, statusMark } from "./dom.js";
-import { param, setParams } from "./location.js";
+import { EXTERNAL } from "./external.js";
+import { link, param, setParams } from "./location.js";
 import { ago } from "./time.js";
 
 const ROW_HEIGHT = 38;
 /** Extra rows rendered above and below the viewport, so that fast scrolling shows no gap. */
 const SPARE = 8;
 /** Unhealthy members sort first. */
-const RANK = { failed: 0, suspect: 1, alive: 2, left: 3 };
+const RANK = { failed: 0, suspect: 1, alive: 2, left: 3, [EXTERNAL]: 4 };
 const DEFAULT_SORT = "status";
 
 const DATACENTER_COLUMN = ["DC", datacenterOf, datacenterOf, "datacenter"];
@@ -18,10 +20,10 @@ const COLUMNS = [
   ["Name", (member) => (member.is_local ? `${member.name} (this node)` : member.name), (member) => member.name],
   DATACENTER_COLUMN,
   ["Status", statusCell, (member) => RANK[member.status] * HEALTH.length + Math.max(0, HEALTH.indexOf(member.health)), "state"],
-  ["Since", (member) => ago(member.since), (member) => -member.since, "wide"],
+  ["Since", (member) => ago(member.since), (member) => -(member.since ?? 0), "wide"],
   ["RTT", (member) => roundTrip(member.doubt === "stale" ? null : member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
   ["Address", (member) => member.address, (member) => member.address, "wide"],
-  ["Version", (member) => member.version, (member) => member.version, "wide extra"],
+  ["Version", (member) => member.version, (member) => member.version ?? "", "wide extra"],
   ["Tags", tagText, tagText, "wide extra"],
 ];
 
@@ -33,7 +35,7 @@ function worstCheck(checks) {
 }
 
 function statusCell({ status, checks, health, doubt, restarting_until: until }) {
-  if (doubt === "stale") return make("div", { class: "chips" }, statusMark("unknown"), make("span", { class: "soft" }, `(was ${status})`));
+  if (doubt === "stale" && status !== EXTERNAL) return make("div", { class: "chips" }, statusMark("unknown"), make("span", { class: "soft" }, `(was ${status})`));
   if (doubt === "unconfirmed") return statusMark("unknown", "unreachable");
   if (until && status === "alive") return make("div", { class: "chips" }, statusMark(status), badge("warning", "restarting"));
   if (health === "passing" || status === "failed" || status === "left") return statusMark(status);
@@ -89,33 +91,49 @@ export class MembersView {
     new ResizeObserver(() => this.#draw()).observe(this.scroll);
   }
 
-  /** `chosen` is the ID of the member whose panel is open. */
+  /** `chosen` is the ID of the node whose panel is open. */
   render(chosen) {
     this.#chosen = chosen;
     if (this.#filter.value !== param("q")) this.#filter.value = param("q");
     const words = this.#filter.value.toLowerCase().split(/\s+/).filter(Boolean);
     const { column, down } = sortOrder();
     const key = COLUMNS[column][2];
-    const all = [...this.#cluster.members.values()];
+    const members = [...this.#cluster.members.values()];
+    const external = this.#catalog.external.all;
+    const all = words.length ? [...members, ...external] : members;
     for (const member of all) {
-      member.checks = this.#catalog.unhealthy.get(member.id);
+      member.checks = this.#catalog.unhealthy.get(member.catalogId ?? member.id);
       member.health = this.#catalog.isKnown ? worstCheck(member.checks) : "unknown";
       member.doubt = this.#doubtAbout(member);
     }
-    this.#datacenters.render(all.map(datacenterOf));
+    this.#datacenters.render([...members, ...external].map(datacenterOf));
     this.#drawHead();
     this.#rows = all.filter((member) => inSelectedDatacenter(member) && fits(member, words)).sort((one, other) => {
       const [a, b] = [one, other].map((member) => key(member, this.#datacenters.hasSeveral));
       const order = typeof a === "number" ? Math.sign(a - b) || 0 : byName(a, b);
       return (down ? -order : order) || byName(one.name, other.name) || byName(one.id, other.id);
     });
-    this.#count.textContent = `${words.length || param("dc") ? `${this.#rows.length.toLocaleString()} of ` : ""}${counted(all.length, "member")}`;
+    this.#showCounts(words.length > 0);
     [...this.head.children].forEach((cell, place) => {
       if (this.#columns[place] === COLUMNS[column]) cell.setAttribute("aria-sort", down ? "descending" : "ascending");
       else cell.removeAttribute("aria-sort");
     });
     this.table.setAttribute("aria-rowcount", this.#rows.length + 1);
     this.#draw();
+  }
+
+  #showCounts(isSearch) {
+    const share = (found, total, noun, isFiltered) => `${isFiltered ? `${found.toLocaleString()} of ` : ""}${counted(total, noun)}`;
+    const externalTotal = this.#catalog.external.all.length;
+    const externalFound = this.#rows.filter((row) => row.status === EXTERNAL).length;
+    const members = share(this.#rows.length - externalFound, this.#cluster.members.size, "member", isSearch || param("dc"));
+    const external = share(externalFound, externalTotal, "external node", isSearch);
+    const href = link("members", "", { q: `status=${EXTERNAL}`, dc: param("dc") });
+    const mayMissExternal = isSearch && !!this.#catalog.error;
+    redraw(this.#count, [members, external, href, mayMissExternal], () => {
+      if (mayMissExternal) return [members, ", ", statusMark("unknown", "external nodes unknown")];
+      return externalTotal ? [members, ", ", make("a", { href }, external)] : [members];
+    });
   }
 
   /** Return why a member's row cannot be taken at face value, if there is a reason. */
@@ -147,7 +165,7 @@ export class MembersView {
       gap(first, this.#columns.length), ...this.#rows.slice(first, last).map((member, place) => this.#row(member, first + place)),
       gap(this.#rows.length - last, this.#columns.length),
     );
-    if (focused) this.#body.querySelector(`[data-id="${focused}"]`)?.focus({ preventScroll: true });
+    if (focused) this.#body.querySelector(`[data-id="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
   }
 
   #row(member, place) {

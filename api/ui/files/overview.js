@@ -1,12 +1,15 @@
 // The Overview tab: the verdict, counts and findings of `shoal status`.
 
-import { badge, counted, make, prose, redraw, statusMark } from "./dom.js";
+import { badge, counted, make, redraw, statusMark } from "./dom.js";
 import { link } from "./location.js";
+import { prose, summaryProse } from "./prose.js";
 import { verdictOf } from "./status.js";
 import { localizeTimes, readTime, timestamp } from "./time.js";
 
 /** Names listed per finding. */
 const NAMES_MAX = 12;
+/** Their summaries name checks, external nodes or tokens, which can contain backticks. */
+const KINDS_WITH_OTHER_NAMES = ["node-check-failing", "token-expiring"];
 const HEADLINES = {
   healthy: "The cluster is healthy",
   degraded: "The cluster is degraded",
@@ -19,17 +22,19 @@ export class OverviewView {
   #catalog;
   #status;
   #logIn;
+  #findExternal;
   #verdict = make("h2");
   #checked = make("p", { class: "hint" });
   #banner = make("div", { class: "verdict" }, this.#verdict, this.#checked);
   #body = make("div");
 
-  /** `logIn` prompts for a token. */
-  constructor(place, cluster, catalog, status, logIn) {
+  /** `logIn` prompts for a token. `findExternal` returns the external node that a name refers to, if any. */
+  constructor(place, cluster, catalog, status, logIn, findExternal) {
     this.#cluster = cluster;
     this.#catalog = catalog;
     this.#status = status;
     this.#logIn = logIn;
+    this.#findExternal = findExternal;
     place.append(make("div", { class: "page" }, this.#banner, this.#body));
   }
 
@@ -39,7 +44,7 @@ export class OverviewView {
     this.#banner.dataset.verdict = verdict;
     if (!report) {
       this.#verdict.replaceChildren(statusMark("unknown", error ? "The cluster's status is unknown" : "Checking the cluster…"));
-      this.#checked.textContent = error?.explanation ?? "Waiting for the members to report.";
+      this.#checked.replaceChildren(...prose(error?.explanation ?? "Waiting for the members to report."));
       redraw(this.#body, !!error?.needsToken, () => [error?.needsToken && make(
         "p", {}, make("button", { class: "offer", onclick: () => this.#logIn(error.signInReason) }, "Sign in with another token"),
       )]);
@@ -54,14 +59,16 @@ export class OverviewView {
       `${report.responded.toLocaleString()} of ${counted(report.asked, "live member")} reported to ${report.node} at `,
       make("time", {}, timestamp(readTime(report.time))), ".",
     );
-    redraw(this.#body, [{ ...report, time: 0 }, hasServices, isPartial], () => [
+    // A finding lists external nodes among its members.
+    const external = new Set(findings.flatMap((one) => one.members).filter(this.#findExternal));
+    redraw(this.#body, [{ ...report, time: 0 }, [...external], hasServices, isPartial], () => [
       make(
         "div", { class: "tallies" },
         tally("Members", report.members, (status) => link("members", "", { q: `status=${status}` }), { isPartial }),
         tally("Services", report.services, (health) => link("services", "", { health }), { isPartial, isKnown: hasServices }),
       ),
-      findings.length ? [make("h3", {}, "Problems"), make("ul", { class: "findings" }, findings.map(finding))] : null,
-      notes.length ? [make("h3", {}, "Notes"), make("ul", { class: "notes" }, notes.map((note) => make("li", {}, sentence(note))))] : null,
+      findings.length ? [make("h3", {}, "Problems"), make("ul", { class: "findings" }, findings.map((one) => finding(one, external)))] : null,
+      notes.length ? [make("h3", {}, "Notes"), make("ul", { class: "notes" }, notes.map((note) => make("li", {}, localizeTimes(note))))] : null,
       names("Did not respond", report.unresponsive, memberLink),
       names("Too old to report", report.outdated, memberLink),
       make("p", {}, make("a", { href: link("timeline", "", { range: "24h" }) }, "See what happened in the last 24 hours")),
@@ -70,7 +77,6 @@ export class OverviewView {
 }
 
 const memberLink = (member) => link("overview", "", { member });
-const sentence = (text) => prose(localizeTimes(text));
 
 /** A partial view may lack whole members with their services, so a count of zero proves nothing there. */
 function tally(title, counts, href, { isPartial, isKnown = true }) {
@@ -85,12 +91,19 @@ function tally(title, counts, href, { isPartial, isKnown = true }) {
   );
 }
 
-function finding({ kind, severity, summary, advice, members, services }) {
+function finding({ kind, severity, summary, advice, members, services }, external) {
+  const quotesUsers = services.length > 0 || KINDS_WITH_OTHER_NAMES.includes(kind);
+  const title = quotesUsers ? summaryProse(localizeTimes(summary)) : prose(localizeTimes(summary), members);
   return make(
     "li", { class: "finding", "data-kind": kind, "data-status": severity },
-    make("div", { class: "heading" }, make("strong", {}, sentence(summary)), badge(severity)),
-    make("p", {}, sentence(advice)),
-    make("div", { class: "concerned" }, names("Services", services, (name) => link("services", name)), names("Members", members, memberLink)),
+    make("div", { class: "heading" }, make("strong", {}, title), badge(severity)),
+    make("p", {}, prose(localizeTimes(advice))),
+    make(
+      "div", { class: "concerned" },
+      names("Services", services, (name) => link("services", name)),
+      names("Members", members.filter((name) => !external.has(name)), memberLink),
+      names("External nodes", members.filter((name) => external.has(name)), memberLink),
+    ),
   );
 }
 

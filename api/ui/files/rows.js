@@ -38,6 +38,12 @@ export function memberStatus({ previous, status, text }) {
   };
 }
 
+/** For an admin action on an external node, return that node's datacenter. The text names any but this node's `own`. */
+export function externalActionDatacenter({ kind, event, text }, own) {
+  if (kind !== "admin" || !event.endsWith("-external")) return undefined;
+  return text.match(/(?:catalog|node) of (\S+)$/)?.[1] ?? own;
+}
+
 /**
  * Return rows, oldest first. Each has an `event`, its `kind`, a `symbol`, a `subject`, `what` happened, and a `detail`.
  * `locate` returns " in DATACENTER" for a node's name, or an empty string.

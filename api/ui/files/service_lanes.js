@@ -3,6 +3,7 @@
 import { describeCounts } from "./checks.js";
 import { datacenterOf } from "./datacenter.js";
 import { Lanes } from "./lanes.js";
+import { summaryText } from "./prose.js";
 import { CatalogReplay } from "./replay.js";
 import { isLoss } from "./rows.js";
 import { NOT_COUNTED, serviceKey } from "./verdicts.js";
@@ -25,6 +26,14 @@ export function withUniqueNames(journal, cluster) {
   const catalog = { ...journal.catalog, entries: journal.catalog.entries.map(rename) };
   const feeds = journal.feeds.map((feed) => (feed === journal.catalog ? catalog : feed));
   return { ...journal, catalog, feeds, nodes: journal.nodes.map(rename), earlier: journal.earlier.map(rename) };
+}
+
+/** Return the external node that has a name in the result of `withUniqueNames`, if there is one. */
+export function externalNodeOf(name, datacenter, external) {
+  if (!datacenter) return undefined;
+  const suffix = `.${datacenter}`;
+  const ownName = name.endsWith(suffix) ? name.slice(0, -suffix.length) : name;
+  return external.inDatacenter(name, datacenter) ?? external.inDatacenter(ownName, datacenter);
 }
 
 /** Return the datacenter of each node by name, including the nodes that only the journal still knows. */
@@ -127,7 +136,7 @@ class ServiceLanes extends Lanes {
       if (lane.open?.status === state) continue;
       // A problem that the journal cannot explain began with a loss or a failure. Good health is certain only now.
       const from = verdict.summary ? verdict.lostAt ?? lastFailures.get(verdict.datacenter) ?? lastChange : readAt;
-      this.setStatus(lane, state, Math.max(from, lastChange), verdict.summary);
+      this.setStatus(lane, state, Math.max(from, lastChange), summaryText(verdict.summary));
     }
     for (const service of services.filter(({ key, isLost }) => isLost && !this.#verdicts.has(key))) {
       const lane = this.laneOf(service);

@@ -6,6 +6,7 @@ import { DatacenterFilter, datacenterOf, inSelectedDatacenter } from "./datacent
 import { badge, byName, chips, counted, make, redraw, statusMark, table, unknownNotice } from "./dom.js";
 import { current, go, link, param, setParams } from "./location.js";
 import { lossNotice } from "./loss.js";
+import { prose, summaryProse } from "./prose.js";
 import { NOT_COUNTED, SERVICE_STATES, worstStates } from "./verdicts.js";
 
 /** Rows and cards drawn at once. The search finds the others. */
@@ -16,7 +17,7 @@ const TAGS_MAX = 4;
 export class ServicesView {
   #cluster;
   #catalog;
-  #memberLink;
+  #nodeLink;
   #name = "";
   /** The list's URL and scroll position, which are restored on the way back from a service. */
   #list = { href: link("services"), top: 0 };
@@ -34,11 +35,11 @@ export class ServicesView {
   #datacenters = new DatacenterFilter("service-dc");
   #summary = make("span", { class: "chips summary" });
 
-  /** `memberLink` returns the href that opens a member's panel, or null for a node that is not a member. */
-  constructor(place, cluster, catalog, memberLink) {
+  /** `nodeLink` returns the href that opens a node's panel, or null for a node that is not known yet. */
+  constructor(place, cluster, catalog, nodeLink) {
     this.#cluster = cluster;
     this.#catalog = catalog;
-    this.#memberLink = memberLink;
+    this.#nodeLink = nodeLink;
     place.append(this.#title, make("div", { class: "tools" }, this.#search, this.#datacenters.element, this.#health, this.#status, this.#count), this.#body);
   }
 
@@ -64,9 +65,11 @@ export class ServicesView {
     this.#health.hidden = !!name;
     this.#body.classList.toggle("cards", !!name);
     redraw(this.#title, name, () => [make("a", { href: this.#list.href }, "Services"), make("span", { class: "soft" }, "/"), make("h2", { tabindex: "-1" }, name), this.#summary]);
-    redraw(this.#body, [href, response, failures, this.#cluster.about.partial, this.#datacenters.hasSeveral], () => {
+    // An instance can arrive before its external node does, and gets its link then.
+    const externalCount = response.instances?.filter((one) => this.#catalog.external.get(one.node_id)).length;
+    redraw(this.#body, [href, response, failures, externalCount, this.#cluster.about.partial, this.#datacenters.hasSeveral], () => {
       this.#count.textContent = this.#summary.textContent = "";
-      if (response.error) return [unknownNotice(`The health of ${name || "services"} is unknown`, response.error)];
+      if (response.error) return [unknownNotice(`The health of ${name || "services"} is unknown`, prose(response.error, [name]))];
       return [
         // The header has a notice of its own once the member list is partial too.
         response.partial && !this.#cluster.about.partial && make("p", { class: "notice" }, "This node is not in sync with its cluster, so this list may be incomplete."),
@@ -153,7 +156,7 @@ export class ServicesView {
   }
 
   #instanceCard(instance, mark, failure) {
-    const href = this.#memberLink(instance.node_id);
+    const href = this.#nodeLink(instance.node_id);
     return make(
       "article", { class: "instance" },
       make(
@@ -199,7 +202,7 @@ function remarkOn(verdict) {
   const hasInstances = HEALTH.some((status) => counts[status]);
   const hasOnlyWarnings = counts.warning && !counts.passing;
   const isDownInMaintenance = state === "down" && !counts.critical;
-  if (summary && (state === "unknown" || requiredTags.length || hasOnlyWarnings || isDownInMaintenance || !hasInstances)) return make("div", {}, summary);
+  if (summary && (state === "unknown" || requiredTags.length || hasOnlyWarnings || isDownInMaintenance || !hasInstances)) return make("div", {}, summaryProse(summary));
   if (!requiredTags.length) return null;
   const standby = state === "passing" && counts.critical ? " The critical instances are on standby for another role." : "";
   return hint(`Required tags: ${requiredTags.join(", ")}.${standby}`);

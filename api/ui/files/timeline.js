@@ -6,9 +6,10 @@ import { Journal } from "./journal.js";
 import { memberLanes } from "./lanes.js";
 import { current, link, param, setParams } from "./location.js";
 import { lossNotice } from "./loss.js";
-import { describeAll } from "./rows.js";
+import { prose } from "./prose.js";
+import { describeAll, externalActionDatacenter } from "./rows.js";
 import { timeTicks } from "./scales.js";
-import { nodeDatacenters, serviceLanes, withUniqueNames } from "./service_lanes.js";
+import { externalNodeOf, nodeDatacenters, serviceLanes, withUniqueNames } from "./service_lanes.js";
 import { localizeTimes, readTime, timestamp } from "./time.js";
 
 const RANGES = {
@@ -42,6 +43,7 @@ const LEGEND = {
 export class TimelineView {
   #place;
   #cluster;
+  #catalog;
   #logIn;
   #journal = new Journal();
   /** The start of the time range that has been read. */
@@ -67,10 +69,11 @@ export class TimelineView {
   #list = make("div", { class: "chart-frame event-list", tabindex: "0", role: "group", "aria-label": "Events" });
 
   /** `logIn` prompts for a token. */
-  constructor(place, cluster, logIn) {
+  constructor(place, cluster, catalog, logIn) {
     this.#logIn = logIn;
     this.#place = place;
     this.#cluster = cluster;
+    this.#catalog = catalog;
     place.append(
       stripes(), make("div", { class: "tools" }, this.#search, this.#kind, this.#range, make("div", { class: "chips" }, this.#earlier, this.#later, this.#now)),
       make("ul", { class: "chart-legend", "aria-label": "Legend" }, Object.entries(LEGEND).map(([name, label]) => make("li", {}, symbol(name), label))),
@@ -136,7 +139,7 @@ export class TimelineView {
     this.#drawNote(since, until, kind);
     if (since < this.#loadedSince) {
       this.#chart.hidden = true;
-      redraw(this.#list, failure, () => [failure ? unknownNotice("The history is unknown", failure) : make("p", { class: "chart-empty" }, "Loading…")]);
+      redraw(this.#list, failure, () => [failure ? unknownNotice("The history is unknown", prose(failure)) : make("p", { class: "chart-empty" }, "Loading…")]);
       return;
     }
 
@@ -165,7 +168,7 @@ export class TimelineView {
     this.#chart.hidden = !groups.length;
     this.#drawChart(groups, since, until);
     const isUnrecorded = members.gaps.some(({ from, to }) => from <= since && to >= until);
-    this.#drawList(all.filter(matches), query || kind, isUnrecorded);
+    this.#drawList(all.filter(matches), query || kind, isUnrecorded, datacenters);
     if (focused) this.#chart.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
   }
 
@@ -176,13 +179,13 @@ export class TimelineView {
     const sentences = [
       `${timestamp(since)} to ${timestamp(until)}.`,
       members.wholeSince > since && !members.isTruncated && `The journal begins at ${timestamp(members.wholeSince)}.`,
-      feeds.some((feed) => feed.isTruncated && feed.wholeSince > since) && "There are too many events to load; shoal history lists the earlier ones.",
+      feeds.some((feed) => feed.isTruncated && feed.wholeSince > since) && "There are too many events to load; `shoal history` lists the earlier ones.",
       members.failure && `The journal cannot be written: ${members.failure}.`,
       missing.length && `Some events are hidden because this token lacks ${missing.join(" and ")}.`,
       catalogError && `Cannot read the services. ${catalogError.explanation}`,
       this.#error && !this.#cluster.isStale && `Cannot read the journal. ${this.#error}`,
     ];
-    this.#note.firstChild.textContent = `${sentences.filter(Boolean).join(" ")} `;
+    this.#note.firstChild.replaceChildren(...sentences.filter(Boolean).flatMap((text) => prose(`${text} `)));
     this.#note.lastChild.hidden = !actions.isDenied || !["", "admin"].includes(kind);
   }
 
@@ -205,7 +208,7 @@ export class TimelineView {
           draw("svg", { height: 16, "aria-hidden": "true" }, gaps.map(gapLabel)),
         ),
         ...(lanes.length ? lanes.slice(0, LANES_MAX) : [placeholderLane(title)]).map((lane) => make(
-          "div", { class: "lane" }, laneName(lane),
+          "div", { class: "lane" }, laneName(lane, this.#catalog.external),
           draw("svg", { height: LANE_PX, role: "img", "aria-label": summarize(lane, gaps) }, grid(), track(lane, gaps, percent)),
           lane.loss && !this.#cluster.isStale ? lossNotice(lane.loss) : null,
         )),
@@ -213,15 +216,23 @@ export class TimelineView {
     );
   }
 
-  #drawList(rows, isFiltered, isUnrecorded) {
+  #drawList(rows, isFiltered, isUnrecorded, datacenters) {
     const nothing = isUnrecorded ? statusMark("unknown", "There is no history for this time range.") : `No ${isFiltered ? "matching " : ""}events in this time range.`;
-    const shown = rows.slice(-ROWS_MAX).reverse();
+    const shown = rows.slice(-ROWS_MAX).reverse().map((row) => ({ ...row, externalId: this.#externalNodeIn(row, datacenters)?.id }));
     redraw(this.#list, [shown, rows.length, location.hash, isUnrecorded], () => [rows.length ? make(
       "table", {},
       rows.length > ROWS_MAX ? make("caption", {}, `The latest ${counted(rows.length, ROWS_MAX)} events. Filter or change the time range to see others.`) : null,
       make("thead", {}, make("tr", {}, ["Time", "Subject", "Event", "Details"].map((title) => make("th", { scope: "col" }, title)))),
       make("tbody", {}, shown.map(eventRow)),
     ) : make("p", { class: "chart-empty" }, nothing)]);
+  }
+
+  /** Return the external node that a row is about, if it is still in the catalog. */
+  #externalNodeIn({ event }, datacenters) {
+    const { external } = this.#catalog;
+    if (event.node) return externalNodeOf(event.node, datacenters.get(event.node), external);
+    const datacenter = externalActionDatacenter(event, this.#cluster.datacenter);
+    return datacenter ? external.inDatacenter(event.name, datacenter) : undefined;
   }
 }
 
@@ -252,8 +263,17 @@ function eventRow(row) {
     make("td", {}, evidence?.length ? make(
       "details", {}, make("summary", { "data-key": `${at} ${row.subject}` }, row.detail),
       make("ul", {}, evidence.map((line) => make("li", {}, localizeTimes(line)))),
-    ) : row.detail),
+    ) : rowDetail(row)),
   );
+}
+
+/** Link the name of an external node. Only the entries about this agent are free of what users wrote. */
+function rowDetail({ kind, event, detail, externalId }) {
+  if (kind === "agent") return prose(detail, [event.name]);
+  if (!externalId) return detail;
+  const name = event.node || event.name;
+  const start = event.node ? detail.indexOf(` on ${name}`) + " on ".length : 0;
+  return [detail.slice(0, start), make("a", { href: timelineLink({ member: externalId }) }, name), detail.slice(start + name.length)];
 }
 
 function select(name, label, options) {
@@ -272,18 +292,19 @@ function placeholderLane(title) {
   return { name: `All ${title.toLowerCase()}`, bars: [], marks: [] };
 }
 
-function laneName(lane) {
+function laneName(lane, external) {
   if (!lane.id) return make("span", { class: "soft" }, lane.name);
   return make(
-    "a", { href: laneLink(lane), title: lane.name + lane.where, "data-key": lane.id },
+    "a", { href: laneLink(lane, external), title: lane.name + lane.where, "data-key": lane.id },
     make("span", {}, lane.name), lane.where ? make("span", { class: "soft datacenter" }, lane.where) : null,
   );
 }
 
-/** Link to a service's page, or to a member's panel next to the timeline. */
-function laneLink(lane) {
+/** Link to a service's page, or to a node's panel next to the timeline. */
+function laneLink(lane, external) {
   if (lane.service) return link("services", lane.service, { dc: lane.where && lane.datacenter });
-  return timelineLink({ member: lane.node ?? lane.id });
+  const externalNode = lane.node && externalNodeOf(lane.node, lane.datacenter, external);
+  return timelineLink({ member: externalNode?.id ?? lane.node ?? lane.id });
 }
 
 function summarize(lane, gaps) {
