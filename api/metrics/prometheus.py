@@ -8,7 +8,7 @@ from typing import Final
 
 from prometheus_client import Metric as Family
 from prometheus_client import PlatformCollector, ProcessCollector
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
+from prometheus_client.exposition import generate_latest
 from prometheus_client.openmetrics import exposition as openmetrics
 from prometheus_client.registry import Collector
 
@@ -18,6 +18,8 @@ from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.responses import Response
 from shoal.node.runtime.scheduler import Steps
 
+TEXT_CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+"""Older versions of prometheus-client have no constant that is fixed to this version of the format."""
 VARY: Final = (("Vary", "Accept"),)
 SAMPLES_PER_STEP: Final = 128
 
@@ -47,7 +49,7 @@ def exposition_answer(facade: Facade, counter: RequestCounter, is_open: bool = F
     if is_open:
         text = openmetrics.generate_latest(registry)  # type: ignore[no-untyped-call]
         return Response(text, 200, openmetrics.CONTENT_TYPE_LATEST, VARY)
-    return Response(generate_latest(registry), 200, CONTENT_TYPE_PLAIN_0_0_4, VARY)
+    return Response(generate_latest(registry), 200, TEXT_CONTENT_TYPE, VARY)
 
 
 def write_gauges(metrics: Iterable[Metric | LargeGauge]) -> Steps[bytes]:
