@@ -6,15 +6,27 @@ Usage: python smoke.py DIRECTORY [STEP...]. It starts an agent and runs the name
 import asyncio
 import os
 import pkgutil
+import shutil
 import socket
+import ssl
 import subprocess
 import sys
+import time
+import tomllib
 from importlib import import_module
 from pathlib import Path
 
+import dns.message
+import dns.query
+
 import shoal
 from shoal import blocking
+from shoal.client.error import ClientError
 from shoal.client.http import Client
+from shoal.client.typed import convert
+from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
+from shoal.node.tls.x509 import HOST_LIFE_S, HostKey, Issuer, Subject
+from shoal.protocol.address import split_host_port
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.security.identity import Identity, exchange_key
 from shoal.simulations.processes.agent_process import AgentProcess, wait_until
@@ -103,6 +115,63 @@ def cluster(agent):
         restored.kill()
 
 
+def renewal(agent):
+    """A host replaces a certificate that is past half its life with one from the member that has the CA's key."""
+    etc = agent.directory / "etc"
+    run_shoal("init", "--tls", etc)
+    ca_without_key = shutil.copy(etc / "ca.pem", agent.directory)
+    key_file = ("--key-file", str(etc / "cluster.key"))
+    signer = make_agent("signer", agent.directory, *key_file, "--http-tls-ca", str(etc / "ca.pem"))
+    host = make_agent("host", agent.directory, *key_file, "--http-tls-ca", ca_without_key, "--datacenter", "east")
+
+    issuer = Issuer((etc / "ca.pem").read_text(), (etc / "ca.key").read_text())
+    key = HostKey()
+    issued_at = time.time() - 0.75 * HOST_LIFE_S
+    old = key.combine(issuer.issue(key.public, Subject("host", "east", "127.0.0.1"), [], issued_at))
+    host.data_dir.mkdir(mode=0o700)
+    stored = host.data_dir / HOST_CERTIFICATE_FILE_NAME
+    stored.touch(mode=0o600)
+    stored.write_text(old.with_key)
+
+    def verified_certificate():
+        address = split_host_port(host.listening["http"].removeprefix("https://"))
+        return ssl.get_server_certificate(address, ca_certs=ca_without_key, timeout=TIMEOUT_S)
+
+    try:
+        host.start()
+        assert verified_certificate() == old.pem
+        signer.start(join=[host.gossip])
+        wait_until("the host serves a new certificate", lambda: verified_certificate() != old.pem)
+    finally:
+        host.kill()
+        signer.kill()
+
+
+def config_import(agent):
+    """A Consul agent's file becomes TOML, with its service."""
+    source = agent.directory / "consul.hcl"
+    source.write_text('node_name = "imported"\nservices { name = "web", port = 80, check { ttl = "10s" } }\n')
+    settings = tomllib.loads(run_shoal("config", "import", source))
+    assert settings["name"] == "imported"
+    (service,) = settings["service"]
+    assert service["port"] == 80
+
+
+def recursor(agent):
+    """An agent forwards a name outside its domain to its recursor, which here is the first agent."""
+    options = ("--dns", "127.0.0.1:0", "--dns-domain", "other", "--dns-recursor", agent.listening["dns"])
+    forwarder = make_agent("forwarder", agent.directory, *options)
+    query = dns.message.make_query("n1.node.shoal", "A")
+    try:
+        forwarder.start()
+        host, port = split_host_port(forwarder.listening["dns"])
+        for send in (dns.query.udp, dns.query.tcp):
+            response = send(query, host, TIMEOUT_S, port)
+            assert [record.address for records in response.answer for record in records] == ["127.0.0.1"], response
+    finally:
+        forwarder.kill()
+
+
 def up(agent):
     """`shoal up` brings up a cluster."""
     assert "alive" in run_shoal("up", "--nodes", "2", "--once", "--base-dir", agent.directory / "up")
@@ -142,6 +211,15 @@ def bad_key(agent):
     raise AssertionError("a key outside the main subgroup was accepted")
 
 
+def bad_number(agent):
+    """A number that is too large for a float is an invalid response; msgspec before 0.22 raises SystemError."""
+    try:
+        convert(10**400, float)
+    except ClientError:
+        return
+    raise AssertionError("a number that is too large for a float was accepted")
+
+
 def simulation(agent):
     """The simulated event loop builds on both asyncio and Trio."""
     from shoal.testing import simulate
@@ -158,19 +236,24 @@ def simulation(agent):
 
 
 STEPS = {
-    step.__name__: step for step in (http, checks, embedding, cluster, up, imports, bad_chunk, bad_key, simulation)
-}
+    step.__name__: step
+    for step in (
+        http, checks, embedding, cluster, renewal, config_import, recursor, up, imports,
+        bad_chunk, bad_key, bad_number, simulation,
+    )
+}  # fmt: skip
 
 
 def main(directory, *names):
-    agent = make_agent("n1", Path(directory), "--consul-http", "127.0.0.1:0")
+    agent = make_agent("n1", Path(directory), "--consul-http", "127.0.0.1:0", "--dns", "127.0.0.1:0")
     try:
         agent.start()
         for name in names or STEPS:
             STEPS[name](agent)
     finally:
         agent.kill()
-    assert "Traceback" not in agent.stderr() + agent.log_path.read_text(), agent.last_words()
+    for output in (*agent.directory.glob("*.err"), *agent.directory.glob("*.log")):
+        assert "Traceback" not in output.read_text(), output.read_text()
 
 
 if __name__ == "__main__":
