@@ -43,6 +43,8 @@ def capture(page: Page, url: str, ready: str, name: str, height: int) -> None:
     page.open(url, WIDTH, height)
     page.wait(f"!!document.querySelector({ready!r})")
     time.sleep(1)  # the event history arrives after the first paint
+    # On a busy machine the agent slows its probes for a moment, and the header then takes a second line.
+    page.wait("!document.getElementById('facts')?.innerText.includes('awareness')")
     page.evaluate("document.activeElement.blur()")
     page.screenshot(PICTURES / f"{name}.png")
 
@@ -73,7 +75,7 @@ def main() -> None:
         capture(page, f"{url}#timeline?range=1m", "#timeline .lane", "timeline", 1030)
         capture(page, url, ".finding", "overview", 860)
         capture(page, f"{url}#members/n4", "#details .story", "members", 700)
-        capture(page, f"{url}#services", "[data-service]", "services", 420)
+        capture(page, f"{url}#services", "[data-service]", "services", 460)
         capture(page, f"{url}#services/web", ".instance", "service", 600)
         capture_simulation(page, Path(root))
 
