@@ -122,9 +122,14 @@ class MemberList:
 
     def find(self, text: str) -> Member | None:
         """Find a member by shown name, name, "name.region" or ID, even a remembered one that is not shown yet."""
-        return self._membership.find(text) or self._names.find(
-            text, lambda id: self._past[id].member if id in self._remembered else None
-        )
+        listed = self._membership.find(text)
+        if listed is not None and listed.name == text:
+            return listed
+        remembered = self._names.find(text, lambda id: self._past[id].member if id in self._remembered else None)
+        # A member that is named `n1.global` wins over `n1` in the region `global`, even if it is only remembered.
+        if remembered is not None and remembered.name == text:
+            return remembered
+        return listed or remembered
 
     def known(self, id: MemberId) -> Member | None:
         """Return a listed or remembered member, even one that is not shown yet."""

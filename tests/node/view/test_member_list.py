@@ -169,6 +169,18 @@ async def test_remembered_member_can_be_forced_to_leave_and_pruned():
     assert not view.node.knows_anybody
 
 
+async def test_exact_name_of_a_remembered_member_wins_over_a_listed_name_with_its_region():
+    cluster = MemoryNode(3)
+    cluster.change_member(3, name="n2.global")
+    cluster.set_status(3, Status.FAILED)
+    view = await restart(cluster)
+    claims = cluster.node.membership.find("n2").claims(cluster._now)
+    view.node.driver.perform(view.node.engine.handle_packet(view._now, identity(2).id, Packet((), tuple(claims))))
+    assert [view.node.member_list.is_remembered(identity(number).id) for number in (2, 3)] == [False, True]
+    assert await view.cluster.force_leave("n2.global", True)
+    assert statuses(view) == {"n2": "alive"}
+
+
 async def test_force_leave_reaches_a_cluster_that_is_found_later():
     cluster = with_gone(3)
     view = await restart(cluster)
