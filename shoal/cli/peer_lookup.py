@@ -131,7 +131,8 @@ def _former_holders(session: Session, name: str, id: str, listed: MembersAnswer)
     since = time.time() - DAY_S
     wanted = [name]
     member = find_member(name, listed["members"])
-    if member is not None and member["id"] == id:  # `n1.global` changes hands together with `n1`
+    # `n1.global` changes hands together with `n1`, but `n1~7Q2K` has always meant one member.
+    if member is not None and member["id"] == id and "~" not in name:
         wanted.append(member["name"])
     for row in (*map(dict, listed["members"]), *_past_events(session, listed["index"])):
         at = read_time(row.get("changed_at", row.get("time")))

@@ -120,6 +120,14 @@ def test_peers_delete_rejects_a_name_that_changed_hands_even_with_its_region(age
     assert {asked.method for asked in agent.asked} == {"GET"}
 
 
+def test_peers_delete_accepts_a_name_that_changed_hands_with_its_suffix(agent: FakeAgent, run: Run) -> None:
+    former = member(ID_3, "n2", "left", changed_at=moment(time.time())) | {"name": f"n2~{ID_3[-4:]}"}
+    _listing(agent, member(ID_2, "n2"), former)
+    agent.routes[f"DELETE {PEERS}/{ID_2}"] = Reply(204)
+    run("peers", "delete", f"n2~{ID_2[-4:]}", "--yes", ID_2)
+    assert agent.last().method == "DELETE"
+
+
 def test_ambiguous_peer_name_requires_an_id(agent: FakeAgent, run: Run) -> None:
     _listing(agent, member(ID_2, "n2"), member(ID_3, "n3"), shown={ID_3: "n2"})
     result = run("peers", "get", "n2")
