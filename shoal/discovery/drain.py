@@ -49,14 +49,21 @@ def drain_on_terminate(withdraw: Callable[[], None]) -> str | None:
         return "the offer was not started in the main thread"
     if not callable(handler):
         return "no server handles SIGTERM in this process"
-    modules = _modules_of(handler)
-    if any(module.startswith(EVENT_LOOP_PACKAGES) for module in modules):
-        return "the event loop handles SIGTERM"
+    if reason := why_handler_is_bypassed():
+        return reason
     if _is_starting_worker():
         return "this gunicorn worker has yet to set its handler of SIGTERM"
-    if SERVER_MODULES.isdisjoint(modules) and not _is_called_by_server():
+    if SERVER_MODULES.isdisjoint(_modules_of(handler)) and not _is_called_by_server():
         return "the handler of SIGTERM is neither uvicorn's nor that of gunicorn's master"
     signal.signal(signal.SIGTERM, _Drain(handler, withdraw))
+    return None
+
+
+def why_handler_is_bypassed() -> str | None:
+    """Return a reason if an event loop handles SIGTERM. Its handler replaces any drain that was installed earlier."""
+    handler = signal.getsignal(signal.SIGTERM)
+    if callable(handler) and any(module.startswith(EVENT_LOOP_PACKAGES) for module in _modules_of(handler)):
+        return "the event loop handles SIGTERM"
     return None
 
 

@@ -18,7 +18,7 @@ from typing import Any, Self
 from shoal.api.facade.definition import read_definition
 from shoal.client.async_client import run_in_thread
 from shoal.discovery.directory import Registration, Source
-from shoal.discovery.drain import drain_on_terminate
+from shoal.discovery.drain import drain_on_terminate, why_handler_is_bypassed
 from shoal.discovery.listener import Listener, find_listeners
 from shoal.discovery.opening import open_directory
 from shoal.discovery.os_thread import Flag, start_thread
@@ -36,8 +36,8 @@ RENEW_EVERY_S = 2.0
 STOP_LONGEST_S = 3.0
 SUFFIX_SIZE = 3
 NOT_DRAINED = (
-    "cannot be withdrawn before the server stops, so a restart can fail requests: {reason}; start the offer under "
-    "uvicorn, or in gunicorn's `when_ready` hook"
+    "cannot be withdrawn before the server stops, so a restart can fail requests: {reason}; serve an `OfferedApp` "
+    "with uvicorn, or start the offer in uvicorn's lifespan or in gunicorn's `when_ready` hook"
 )
 
 _log = logging.getLogger("shoal.discovery")
@@ -47,9 +47,9 @@ class Offer:
     """Registers a service once this process listens on its port, and deregisters it when the port is closed.
 
     A thread does the work, and retries while the agent is unavailable. If the process is killed, its instance turns
-    critical or fails within seconds. Under uvicorn and gunicorn, SIGTERM deregisters it first, and stops the server a
-    second later. Under any other server, and in a gunicorn worker that is not uvicorn's, it warns that it cannot do
-    so. In an event loop, use `async with`, because `stop` blocks.
+    critical or fails within seconds. If the offer is started in an app's lifespan under uvicorn, or in gunicorn's
+    `when_ready` hook, SIGTERM deregisters it first, and stops the server a second later. Otherwise it warns that it
+    cannot do so. In an event loop, use `async with`, because `stop` blocks.
 
     Args:
         source: A `Cluster`, a Trio `Node`, a `Client` or an `AsyncClient`.
@@ -127,8 +127,8 @@ class Offer:
             self._directory.register(wanted)
             registration = wanted
             # Only a registered service has callers to lose. A test client, which opens no port, never gets here.
-            if why_undrained is not None:
-                self._report(NOT_DRAINED.format(reason=why_undrained))
+            if reason := why_undrained or why_handler_is_bypassed():
+                self._report(NOT_DRAINED.format(reason=reason))
 
         due_at = 0.0
         while all(one.is_open for one in listeners) and not stopping.is_set:

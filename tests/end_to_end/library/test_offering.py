@@ -392,6 +392,25 @@ asyncio.run(main())
 """
 
 
+LATE_LOOP_HANDLER = """
+import signal
+from shoal.discovery import Offer
+async def app(scope, receive, send):
+    await receive()
+    async with Offer(source, "web", {port}):
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, signal.raise_signal, signal.SIGINT)
+        await send({{"type": "lifespan.startup.complete"}})
+        await receive()
+    await send({{"type": "lifespan.shutdown.complete"}})
+"""
+
+
+@pytest.mark.long
+def test_offer_warns_if_the_event_loop_takes_over_the_signal_during_startup(scene):
+    (scene.directory / "app.py").write_text(PRELUDE + LATE_LOOP_HANDLER.format(port=scene.port))
+    assert_warns_once(scene, scene.start("uvicorn", "app:app", "--port", str(scene.port)))
+
+
 def test_event_loop_sees_one_signal_during_a_drain(scene):
     """Many programs take a second one as an order to exit at once."""
     (scene.directory / "main.py").write_text(PRELUDE + LOOP_HANDLER.format(port=scene.port))
