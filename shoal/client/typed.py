@@ -118,6 +118,8 @@ def convert(value: object, kind: type[T], field: str = "") -> T:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
         raise unexpected(error, field) from None
+    except SystemError:  # msgspec before 0.22, for an integer that is too large for a float
+        raise unexpected("Number out of range", field) from None
 
 
 def unexpected(problem: object, field: str = "") -> ClientError:
