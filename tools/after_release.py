@@ -40,8 +40,8 @@ def check_not_recorded(version: str) -> None:
     existing = [name for name in list_outputs(version).values() if (RELEASED / name).exists()]
     if existing:
         raise click.ClickException(
-            f"the newest release, {version}, already has {', '.join(existing)} in {RELEASED}. For a new release, add "
-            f"a row such as | 1.2.3 | `0123abcd` | ... at the top of {TABLE}."
+            f"the newest release, {version}, already has {', '.join(existing)} in {RELEASED}. For a new release, put "
+            f"its commit in the top row of {TABLE}, as in | 1.2.3 | `0123abcd` | ..."
         )
 
 

@@ -8,6 +8,7 @@ from itertools import count
 
 import pytest
 
+from shoal.benchmarks.release import commit_of, releases_since
 from tests.deploy.containers import programs
 from tests.deploy.containers.images import BASE
 from tests.deploy.containers.namespace import PODS, Namespace, guide
@@ -17,14 +18,14 @@ from tests.support.environment import export
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-OLD_COMMITS = {"0.7.0": "bcfd35b1", "0.8.0": "a6ffa5e8"}
+OLD_VERSIONS = releases_since("0.7.0")
 DNS_CACHE_S = 30
 NUMBERS = count(1)
 
 
 @pytest.fixture(scope="module")
 def old_sources(tmp_path_factory):
-    return {version: export(commit, tmp_path_factory.mktemp("old")) for version, commit in OLD_COMMITS.items()}
+    return {version: export(commit_of(version), tmp_path_factory.mktemp("old")) for version in OLD_VERSIONS}
 
 
 @pytest.fixture(scope="module")
@@ -152,8 +153,9 @@ def test_renamed_overlay_grows_from_one_replica(namespace):
         namespace.run(f"kubectl exec a-shoal-z-1 -- shoal health --http http://{host}:4646")
 
 
-def test_pods_of_an_older_release_upgrade_in_place(namespace, old_sources):
-    namespace.use_manifests(old_sources["0.7.0"] / "deploy", "0.7.0")
+@pytest.mark.parametrize("version", OLD_VERSIONS)
+def test_pods_of_an_older_release_upgrade_in_place(namespace, old_sources, version):
+    namespace.use_manifests(old_sources[version] / "deploy", version)
     namespace.run(*guide("Kubernetes"))
     ids = namespace.wait_for_cluster()
     with namespace.forwarded() as run:
