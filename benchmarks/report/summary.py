@@ -87,8 +87,10 @@ HEADLINES = (
     Comparison("events", "leave_last", "See a graceful leave, 1 of 20", "s"),
     Comparison("faults", "host_last", "Detect a dead host, 1 of 100", "s", is_saturated=True),
     Comparison("faults", "rack_last", "Detect a dead rack, 25 of 100", "s", is_saturated=True),
+    Comparison("faults", "rack_bytes", "Sent per survivor for that rack", "kB"),
     Comparison("heal100", "partition_last", "Detect a partition of 100", "s", is_saturated=True),
     Comparison("heal100", "partition_heal", "Heal that partition", "s", is_saturated=True),
+    Comparison("heal100", "partition_total_cpu", "CPU per node for that partition and heal", "ms"),
     Comparison("idle", "cpu", f"Idle CPU per node, among {NODE_COUNT}", "ms/s"),
     Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
 )
