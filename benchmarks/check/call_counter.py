@@ -14,9 +14,14 @@ REPORT_VARIABLE = "BENCHMARK_START_REPORT"
 STAGE_ENDS = {
     "ForkServer.__init__": "launcher",
     "StartRequest.apply": "fork server",
-    "_Agent._announce": "node",
+    "Notifier.ready": "node",
 }
 """The stages of `shoal up`, by the function whose call ends them. None of them polls, so waiting adds no calls."""
+SEPARATE_PARTS = {
+    "build_http_app": "HTTP app",
+    "build_consul_app": "Consul app",
+}
+"""Functions that get a line of their own. They make most of a node's calls, and would hide a regression in the rest."""
 
 
 class CallCounter:
@@ -36,19 +41,23 @@ class StageCounter(CallCounter):
     def __init__(self, report_path: str) -> None:
         super().__init__()
         self._report_path = report_path
+        self._calls_before_part = 0
 
     def on_event(self, frame: FrameType, event: str, argument: object) -> None:
         super().on_event(frame, event, argument)
-        if event != "call":
-            return
-        stage = STAGE_ENDS.get(frame.f_code.co_qualname)
-        if stage is not None:
-            self._end_stage(stage)
+        function = frame.f_code.co_qualname
+        if event == "call" and function in STAGE_ENDS:
+            self._report(STAGE_ENDS[function], self.calls)
+            self.calls = 0
+        elif event == "call" and function in SEPARATE_PARTS:
+            self._calls_before_part = self.calls
+        elif event == "return" and function in SEPARATE_PARTS:
+            self._report(SEPARATE_PARTS[function], self.calls - self._calls_before_part)
+            self.calls = self._calls_before_part
 
-    def _end_stage(self, stage: str) -> None:
+    def _report(self, name: str, calls: int) -> None:
         with open(self._report_path, "a", encoding="utf-8") as report:  # noqa: PTH123 (pathlib is Shoal's to import)
-            report.write(f"{stage}\t{self.calls}\t{len(sys.modules)}\n")
-        self.calls = 0
+            report.write(f"{name}\t{calls}\t{len(sys.modules)}\n")
 
 
 if __name__ == "sitecustomize":

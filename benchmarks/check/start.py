@@ -1,8 +1,8 @@
-"""Count the function calls and loaded modules of a real `shoal up`, until its node listens.
+"""Count the function calls and loaded modules of a real `shoal up`, until its node is ready.
 
 Startup has three stages, each in its own process: the launcher parses the command line, the fork server imports Shoal,
-and the forked node binds its ports. Each stage is counted separately, so that the imports do not hide a regression in
-the much cheaper node.
+and the forked node binds its ports and builds its HTTP apps. Each stage and each app is counted separately, so that the
+expensive ones do not hide a regression in the others.
 
 The counts do not reflect waiting, loops without calls, or work inside C functions. To measure the startup time, run
 `python -m benchmarks micro --only up`.
@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from shoal.benchmarks.check import call_counter
-from shoal.benchmarks.check.call_counter import REPORT_VARIABLE, STAGE_ENDS
+from shoal.benchmarks.check.call_counter import REPORT_VARIABLE, SEPARATE_PARTS, STAGE_ENDS
 from shoal.benchmarks.check.measurement import Ratios
 from shoal.benchmarks.micro.instruction import CountFailed
 from shoal.benchmarks.progress import Progress
@@ -61,8 +61,9 @@ def _parse_report(report: str) -> Ratios:
         stage, calls, modules = line.split("\t")
         reported.add(stage)
         counts[f"shoal up: function calls of the {stage}"] = int(calls)
-        counts[f"shoal up: modules loaded in the {stage}"] = int(modules)
-    for function, stage in STAGE_ENDS.items():
+        if stage in STAGE_ENDS.values():
+            counts[f"shoal up: modules loaded in the {stage}"] = int(modules)
+    for function, stage in (STAGE_ENDS | SEPARATE_PARTS).items():
         if stage not in reported:
-            raise CountFailed(f"`shoal up` never called {function}; update STAGE_ENDS in {call_counter.__file__}.")
+            raise CountFailed(f"`shoal up` never called {function}; update its name in {call_counter.__file__}.")
     return counts
