@@ -1,9 +1,8 @@
 """Compute characters, golden bytes and examples with one Python, as JSON, for `tests.protocol.test_every_python`.
 
-    python any_python.py PACKAGES < golden.json
+    python any_python.py < golden.json
 
-It needs only the standard library. Results that need msgpack or PyNaCl are null where they cannot be imported. PACKAGES
-is a directory to search for them after this Python's own; msgpack's pure Python part works from there.
+It imports Shoal from this checkout, so only the libraries have to be installed.
 """
 
 import json
@@ -14,7 +13,6 @@ from hashlib import blake2b
 from pathlib import Path
 
 sys.path[0] = str(Path(__file__).parents[2])
-sys.path.append(sys.argv[1])
 
 from shoal.protocol.characters import REFUSED, find_refused, fold_name, is_printable  # noqa: E402  # found by the path above
 
@@ -99,21 +97,12 @@ def make_seals() -> dict[str, str]:
     return {name: made.hex() for name, made in examples().items()}
 
 
-def _or_null(make: Callable[[], object]) -> object:
-    try:
-        return make()
-    except ModuleNotFoundError as error:
-        if (error.name or "").partition(".")[0] in ("msgpack", "nacl", "_cffi_backend", "hypothesis"):
-            return None
-        raise
-
-
 if __name__ == "__main__":
     given = json.load(sys.stdin)
     found = {
         "letters": judge_letters(),
-        "wire": _or_null(lambda: read_wire(given)),
-        "coordinate": _or_null(move_coordinate),
-        "seals": _or_null(make_seals),
+        "wire": read_wire(given),
+        "coordinate": move_coordinate(),
+        "seals": make_seals(),
     }
     json.dump(found, sys.stdout)

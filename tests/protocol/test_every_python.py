@@ -1,17 +1,17 @@
 """The wire format is the same under every installed Python: characters, golden bytes and examples, with any hash seed.
 
 The test looks for python3.11 and later on the path, at pyenv's, and among those that SHOAL_PYTHONS names, separated as
-in PATH. One with PyNaCl also computes the examples of docs/protocol.md.
+in PATH. Each gets its own environment, because the compiled libraries of one Python do not load in another.
 """
 
 import json
 import os
 import sys
 from functools import cache
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-import msgpack
 import pytest
 
 from tests.protocol.security.golden import examples
@@ -21,7 +21,9 @@ from tests.support.interpreters import TIMEOUT_S, VERSIONS, pythons
 from tests.support.programs import run
 
 SCRIPT = Path(__file__).with_name("any_python.py")
-PACKAGES = Path(msgpack.__file__).parents[1]
+LIBRARIES = ("msgpack", "msgspec", "pynacl")
+"""What the script imports, through `protocol` and the golden examples."""
+INSTALL_TIMEOUT_S = 300
 SEEDS = ("0", "1", "4294967295")
 
 GOLDEN: dict[str, dict[str, str]] = {
@@ -40,7 +42,6 @@ def ask(path: str, seed: str) -> dict[str, Any]:
     done = run(
         path,
         SCRIPT,
-        PACKAGES,
         input=json.dumps(GOLDEN),
         env={**os.environ, "PYTHONHASHSEED": seed, "PYTHONDONTWRITEBYTECODE": "1", "PYTHONPATH": ""},
         timeout_s=TIMEOUT_S,
@@ -50,12 +51,23 @@ def ask(path: str, seed: str) -> dict[str, Any]:
     return answer
 
 
-@pytest.fixture(params=long_except((f"3.{minor}" for minor in VERSIONS), f"3.{sys.version_info.minor}"))
-def python(request: pytest.FixtureRequest) -> str:
-    """Return an interpreter of the same version; skip the test if there is none."""
-    path = next((path for version, path in pythons().items() if version.startswith(f"{request.param}.")), None)
-    if path is None:
+@pytest.fixture(scope="module", params=long_except((f"3.{minor}" for minor in VERSIONS), f"3.{sys.version_info.minor}"))
+def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> str:
+    """Return an interpreter of that version, with the same libraries as this one. Skip the test if there is none."""
+    base = next((path for found, path in pythons().items() if found.startswith(f"{request.param}.")), None)
+    if base is None:
         pytest.skip(f"no Python {request.param} here")
+    if base == sys.executable:
+        return base
+    environment = tmp_path_factory.mktemp("environment")
+    path = str(environment / "bin" / "python")
+    requirements = [f"{name}=={version(name)}" for name in LIBRARIES]
+    for command in (
+        (base, "-m", "venv", "--without-pip", environment),
+        (sys.executable, "-m", "pip", "--python", path, "install", "--no-compile", *requirements),
+    ):
+        done = run(*command, timeout_s=INSTALL_TIMEOUT_S)
+        assert done.returncode == 0, done.stderr
     return path
 
 
@@ -72,8 +84,6 @@ def test_characters_are_the_same_under_every_python(python: str) -> None:
 def test_golden_bytes_are_the_same_under_every_python(python: str) -> None:
     """Golden bytes decode and encode to themselves under every Python, and tags may have the same characters."""
     wire = ask(python, SEEDS[0])["wire"]
-    if wire is None:
-        pytest.skip("this Python has no msgpack")
     assert wire["golden"] == GOLDEN
     assert wire["taken"] == ask(sys.executable, SEEDS[0])["wire"]["taken"]
 
@@ -82,8 +92,6 @@ def test_golden_bytes_are_the_same_under_every_python(python: str) -> None:
 def test_coordinates_are_the_same_under_every_python(python: str) -> None:
     """Coordinates are bit-identical, so a simulated run can be replayed under another Python."""
     coordinate = ask(python, SEEDS[0])["coordinate"]
-    if coordinate is None:
-        pytest.skip("this Python has no msgpack")
     assert coordinate == ask(sys.executable, SEEDS[0])["coordinate"]
 
 
@@ -91,8 +99,6 @@ def test_coordinates_are_the_same_under_every_python(python: str) -> None:
 def test_seals_are_the_same_under_every_python(python: str) -> None:
     """Every Python computes the examples of docs/protocol.md."""
     seals = ask(python, SEEDS[0])["seals"]
-    if seals is None:
-        pytest.skip("this Python has no PyNaCl")
     assert seals == {name: made.hex() for name, made in examples().items()}
 
 
