@@ -12,6 +12,9 @@ continues to the second ack, so that the size of the loss is known before the fi
 
 Much of the first gossip goes to hosts that are not yet known to be dead. The member that acks is therefore sent the
 accusations that are new since the last walk, so each accusation travels around the ring of survivors.
+
+A member in another datacenter may be too far away to ack within the short wait. Skipping it would leave it to gossip
+alone, so until its round trip has been measured, it is sent the accusations even without an ack.
 """
 
 from collections import deque
@@ -78,9 +81,11 @@ class RingCheck:
     def _repair(self, now: float, successor: MemberId) -> None:
         ids = filter(self._suspicions.suspicion, dict.fromkeys(self._unsent))
         claims = [claim for id in ids for claim in self._gossip.accusations_against(now, id)]
-        self._unsent.clear()
         for start in range(0, len(claims), REPAIRS_PER_PACKET):
             self._gossip.send(now, successor, (), claims[start : start + REPAIRS_PER_PACKET], piggyback=False)
+
+    def _is_at_unknown_distance(self, id: MemberId) -> bool:
+        return self._context.datacenters.is_remote(id) and self._context.times.rtt_s(id) is None
 
     def _step(self, now: float, successors: Iterator[MemberId], acks_left: int) -> None:
         context = self._context
@@ -91,9 +96,12 @@ class RingCheck:
         def done(at: float, answered: bool) -> None:
             if answered:
                 self._repair(at, id)
+                self._unsent.clear()
                 if acks_left > 1:
                     self._step(at, successors, acks_left - 1)
             else:
+                if self._is_at_unknown_distance(id):
+                    self._repair(at, id)
                 self._corroborator.check(at, id, Reason.RING)
                 self._step(at, successors, acks_left)
 

@@ -35,11 +35,16 @@ def test_silent_host_survives_the_loss_of_four_final_pings() -> None:
     assert status(engine) is Status.SUSPECT
 
 
-def with_successors(count: int) -> tuple[Engine, list[Author]]:
-    """Return an engine that does not probe, and the other members in ring order from it."""
+def with_successors(count: int, remote_count: int = 0) -> tuple[Engine, list[Author]]:
+    """Return an engine that does not probe, and the other members in ring order from it.
+
+    The first `remote_count` of them are in another datacenter.
+    """
     others = [author(100 + number) for number in range(count)]
     others.sort(key=lambda who: (ring_position(who.id) < ring_position(ME.id), ring_position(who.id)))
-    engine = started(ME, Settings.lan(), *(who.record(FIRST) for who in others))
+    remote = [who.record(FIRST, tags={"dc": "far"}) for who in others[:remote_count]]
+    local = [who.record(FIRST) for who in others[remote_count:]]
+    engine = started(ME, Settings.lan(link_timeout_s=30 if remote else None), *remote, *local)
     engine.prober.stop()
     return engine, others
 
@@ -73,6 +78,30 @@ def test_ring_check_passes_the_first_ack_once_a_quarter_are_suspects(suspect_cou
     (ping,) = pings(advance(engine, 0.01), first)
     effects = deliver_message(engine, 0.01, Ack(ping.number, 0), sender=first)
     assert bool(pings(effects, second)) is continues
+
+
+@pytest.mark.parametrize(
+    ("remote_count", "rtt_s", "is_told"),
+    [(1, None, True), (1, 0.02, False), (0, None, False)],
+    ids=["at an unknown distance", "overdue by its own round trip", "local"],
+)
+def test_ring_check_tells_a_successor_whose_ack_may_be_on_its_way(remote_count, rtt_s, is_told, monkeypatch) -> None:
+    """A distant member would otherwise depend on gossip alone. One that is probably dead is sent nothing."""
+    monkeypatch.setattr("shoal.protocol.swim.gossip.gossiper.Gossiper.broadcast", lambda *_: None)
+    engine, (first, second, *others) = with_successors(11, remote_count)
+    if rtt_s is not None:
+        engine.context.times.of(first.id).add(rtt_s)
+    accusations = {report_silent(engine, 0.0, others[0], victim) for victim in others[-2:]}
+
+    effects = advance(engine, 0.14)
+    (ping,) = pings(effects, second)
+    effects += deliver_message(engine, 0.14, Ack(ping.number, 0), sender=second)
+
+    def told(who: Author) -> set[Statement]:
+        return {claim.statement for send in only(Send, effects) if send.to == who.id for claim in send.packet.claims}
+
+    assert told(first) == (accusations if is_told else set())
+    assert told(second) == accusations
 
 
 def test_relay_that_others_find_silent_stops_counting_against_local_health() -> None:
