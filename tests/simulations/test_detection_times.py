@@ -91,6 +91,7 @@ def detection_s(size: int, fault: Fault, prelude: Prelude, seed: int) -> float:
 
 
 SIZES = (5, 30, 70)
+MARKS = {5: [], 30: [pytest.mark.slow], 70: [pytest.mark.long]}
 # fmt: off
 EXPECTED_S = {
     #                           5 members   30 members   70 members
@@ -118,8 +119,7 @@ def cases() -> Iterator[object]:
     for (fault, prelude), ranges in EXPECTED_S.items():
         for size, range_s in zip(SIZES, ranges, strict=True):
             name = f"{fault.__name__}-{prelude.__name__}-{size}"
-            marks = [pytest.mark.slow] if size > SIZES[0] else []
-            yield pytest.param(size, fault, prelude, range_s, id=name, marks=marks)
+            yield pytest.param(size, fault, prelude, range_s, id=name, marks=MARKS[size])
 
 
 @pytest.mark.parametrize(("size", "fault", "prelude", "range_s"), list(cases()))

@@ -9,6 +9,7 @@ from shoal.simulations.world import Node, World
 from shoal.simulations.world.node import Clock
 from shoal.simulations.world.object_transport import ObjectTransport
 from tests.simulations.playbook import HOUR_S, all_alive
+from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow
 
@@ -84,13 +85,14 @@ def retries_per_s(world: World, nodes: list[Node], duration_s: float) -> float:
     return (sum(node.engine.counters.retries for node in nodes) - before) / duration_s / len(nodes)
 
 
-@pytest.mark.parametrize("size", [16, 24])
+@pytest.mark.parametrize("size", [16, *long_cases(24)])
 @pytest.mark.parametrize(("past_hosts", "apart_s"), [(60, DAY_S), (500, HOUR_S), (500, 90.0), (500, 0.0)])
 def test_split_heals_in_seconds_however_many_hosts_have_died(size: int, past_hosts: int, apart_s: float) -> None:
     world, nodes = old_cluster(size, past_hosts, apart_s)
     assert heal_s(world, split(world, nodes)) < HEAL_S
 
 
+@pytest.mark.long
 def test_split_heals_in_seconds_after_deaths_that_this_run_has_seen() -> None:
     world = World(1, Settings.lan(), transport=ObjectTransport)
     nodes = world.settled(20 + 60)

@@ -48,7 +48,7 @@ def assert_recovers(world: World, cpu: Cpu) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2, *long_cases(3, 4, 5)])
+@pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
 def test_joins_while_members_are_paused(seed: int) -> None:
     world, cpu = shared_host(seed, 40, slowdown=12)
     for node in world.nodes[:3]:

@@ -90,7 +90,7 @@ async def test_member_that_does_not_return_from_a_power_cut_loses_its_service(cl
     assert await findings(cluster) == [("service-lost", "app")]
 
 
-@pytest.mark.parametrize("side", [("n1",), ("n1", "n2", "n3")])
+@pytest.mark.parametrize("side", [("n1",), pytest.param(("n1", "n2", "n3"), marks=pytest.mark.long)])
 @simulated(nodes=6, ephemeral=True)
 async def test_long_split_heals_and_leaves_no_loss(cluster, side):
     cluster.links.split(*side)

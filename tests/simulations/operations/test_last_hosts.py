@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from shoal.simulations.operations import simulated
+from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow
 
@@ -62,7 +63,7 @@ async def add_balancer(cluster, **settings):
     return balancer
 
 
-@pytest.mark.parametrize(("size", "bound_s"), [(3, 60), (5, 90)])
+@pytest.mark.parametrize(("size", "bound_s"), [(3, 60), *long_cases((5, 90))])
 @pytest.mark.parametrize("has_services", [True, False])
 @simulated(reap_after=120)
 async def test_survivor_is_right_again_in_time(cluster, size, bound_s, has_services):

@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from shoal.simulations.operations import simulate
+from tests.support.effort import long_cases
 from tests.support.licenses import EXPIRY_MS, make_license
 
 pytestmark = pytest.mark.slow
@@ -37,7 +38,7 @@ async def _after(delay_s, action, *arguments):
 
 
 @pytest.mark.parametrize("rival_is_older", [False, True])
-@pytest.mark.parametrize("rival_delay_s", [-30.0, -2.0, -0.1, 0.0, 0.1, 2.0])
+@pytest.mark.parametrize("rival_delay_s", [-30.0, -0.1, 0.0, 0.1, *long_cases(-2.0, 2.0)])
 def test_restart_with_rejoin_after_leave_and_no_live_seed(tmp_path, rival_delay_s, rival_is_older):
     async def script(cluster):
         n1, n2, n3 = cluster.machines
@@ -60,7 +61,7 @@ def test_restart_with_rejoin_after_leave_and_no_live_seed(tmp_path, rival_delay_
 
 
 @pytest.mark.parametrize("first", ["n3", "n4"])
-@pytest.mark.parametrize("delay_s", [0.0, 0.5, 15.0, 100.0])
+@pytest.mark.parametrize("delay_s", [0.0, 15.0, *long_cases(0.5, 100.0)])
 @pytest.mark.parametrize("through", ["n1", "the other", "a dead seed"])
 def test_two_nodes_rejoin_long_after_they_left(tmp_path, through, delay_s, first):
     async def script(cluster):

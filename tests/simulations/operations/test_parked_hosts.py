@@ -10,6 +10,7 @@ from shoal.node import startup
 from shoal.node.storage.members import ClockReading
 from shoal.node.view.missing_fact import MISSING_KEY
 from shoal.simulations.operations import simulated
+from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow
 
@@ -120,7 +121,7 @@ async def _expect_no_denial(lost, machine):
 
 
 @pytest.mark.parametrize("how", ["leave", "force-leave", "prune", "timeout"])
-@pytest.mark.parametrize("restart", [_restart_in_turn, _restart_together])
+@pytest.mark.parametrize("restart", [_restart_together, *long_cases(_restart_in_turn)])
 @simulated(nodes=4, reap_after=REAP_AFTER_S)
 async def test_retired_member_stays_gone_after_the_others_restarted(cluster, how, restart):
     _, _, retired, parked = cluster.machines

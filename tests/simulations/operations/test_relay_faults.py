@@ -98,7 +98,7 @@ def test_a_stall_does_not_delay_a_failover_on_busy_hosts(monkeypatch, late_s, qu
 
 @pytest.mark.parametrize(
     ("size", "positions", "delay_s"),
-    [(6, [0], 0.2), (6, [0], 0.4), (12, [6], 0.4), *long_cases((12, [0], 0.2), (12, [0], 0.4), (12, [0, 11], 0.4))],
+    [(6, [0], 0.2), (6, [0], 0.4), *long_cases((12, [6], 0.4), (12, [0], 0.2), (12, [0], 0.4), (12, [0, 11], 0.4))],
 )
 def test_a_slow_head_is_replaced(size, positions, delay_s):
     async def script(cluster):

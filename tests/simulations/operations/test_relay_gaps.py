@@ -60,7 +60,7 @@ def test_a_gap_that_a_dead_root_left_is_filled_by_the_owner(size, position):
 
 
 @pytest.mark.parametrize("tag_count", [0, 9])
-@pytest.mark.parametrize("seed", [1, 2, 3, 4, 5])
+@pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
 def test_a_replaced_instance_never_leaves_an_empty_list(seed, tag_count):
     async def script(cluster):
         owner, *readers = cluster.machines

@@ -15,7 +15,7 @@ from shoal.simulations.scenarios import SCENARIOS
 from tests.simulations.scenarios.finished import carry_out
 from tests.support.effort import long_cases
 
-EXPENSIVE = ("crowd", "event_flood", "forger", "liar")
+EXPENSIVE = ("crowd", "event_flood", "forger", "large_and_old", "liar")
 NODES_MAX = 12
 """The size limit for these tests. Campaigns run larger clusters."""
 CAMPAIGN = [(False, 5), *long_cases((True, 5_000_005))]
