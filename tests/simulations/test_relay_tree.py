@@ -62,7 +62,7 @@ def test_bursts_and_dead_heads(size):
 
 @pytest.mark.parametrize("size", [30, *long_cases(300, 600)])
 def test_flip_on_every_member_with_a_core_each(size):
-    """Every member handles every change, so the time grows with the cluster. docs/limits.md quotes it."""
+    """Every member handles every change, so the time grows with the cluster. docs/performance.md quotes it."""
     fleet = Fleet(size, 0)
     fleet.world.cpu = Cpu(fleet.world, cores=size)
     assert measure(fleet, Fleet.flip_everywhere).longest_s <= 2.5
