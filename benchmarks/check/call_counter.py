@@ -16,7 +16,7 @@ STAGE_ENDS = {
     "StartRequest.apply": "fork server",
     "Notifier.ready": "node",
 }
-"""The stages of `shoal up`, by the function whose call ends them. None of them polls, so waiting adds no calls."""
+"""The stages of `shoal up`, by the function whose call ends them. Work that overlaps with an end can vary a count."""
 SEPARATE_PARTS = {
     "build_http_app": "HTTP app",
     "build_consul_app": "Consul app",
