@@ -25,6 +25,7 @@ from shoal.api.dns.zone import Options, Sources, Zone
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import DNS_RCODES, DnsStats
 from shoal.node.runtime.scheduler import Steps, run_job
+from shoal.node.view.read_policy import Api, Outcome, Result
 
 CACHE_SIZE_MAX: Final = 8 * 1024 * 1024
 """Approximate bytes of memory. The least recently used answers are evicted first."""
@@ -134,15 +135,18 @@ class Responder:
 
     def _should_hold(self, answer: Answer) -> bool:
         """Return whether an error is due to a catalog that is still loading."""
-        return answer.rcode == Rcode.SERVFAIL and self._catalog.completeness.hold_s > 0
+        return self._outcome_of(answer) is Outcome.HOLD
 
     def _should_wait(self, query: DnsQuery, answer: Answer) -> bool:
         """Return whether facts that are about to arrive may replace an error. Reverse names have recursors."""
-        if answer.rcode != Rcode.SERVFAIL:
+        if self._outcome_of(answer) is not Outcome.WAIT:
             return False
-        completeness = self._catalog.completeness
-        is_reverse = self._zone.domain_of(decode_name(query.name)) in REVERSE_ZONES
-        return completeness.is_readable and completeness.lookup_wait_s > 0 and not is_reverse
+        return self._zone.domain_of(decode_name(query.name)) not in REVERSE_ZONES
+
+    def _outcome_of(self, answer: Answer) -> Outcome:
+        if answer.rcode != Rcode.SERVFAIL:
+            return Outcome.SERVE
+        return self._catalog.completeness.decide(Api.DNS, Result.NOTHING).outcome
 
     async def _read(self, query: DnsQuery) -> Answer:
         known = self._answer_now(query)

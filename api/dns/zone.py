@@ -22,10 +22,11 @@ from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.failover import FAILOVER_WATCHES
-from shoal.api.facade.lookup import Lookup, filter_offers, find, partial_reason
+from shoal.api.facade.lookup import Lookup, filter_offers, find, state_of
 from shoal.api.facade.service_health import HealthFilter, Instance
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
+from shoal.node.view.read_policy import Api, ReadState, Result, decide
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
 from shoal.protocol.catalog.registration import OWN_SERVICE
@@ -137,16 +138,21 @@ class Zone:
 
     def _may_be_missing(self, name: Labels) -> bool:
         """Return whether a name that was not found may belong to a member that this node is missing."""
-        if not self._catalog.completeness.is_partial:
-            return False
-        readings = [one for one in self._readings(name) if isinstance(one, ServiceName | NodeName)]
-        # Without a reading, it is an address, or may be in a datacenter whose members are all missing.
-        return not readings or any(map(self._partial_reason, readings))
+        return any(decide(Api.DNS, Result.NOTHING, state).error for state in self._states_of(name))
 
-    def _partial_reason(self, name: ServiceName | NodeName) -> str:
-        if isinstance(name, ServiceName):
-            return partial_reason(self._facade, self._wanted(name))
-        return self._catalog.completeness.partial_reason(name.datacenter)
+    def _states_of(self, name: Labels) -> list[ReadState]:
+        """Return what this node knows of the datacenters in which each reading of a name would be."""
+        completeness = self._catalog.completeness
+        if not completeness.is_partial:  # the datacenter makes no difference
+            return [completeness.state()]
+        states = []
+        for reading in self._readings(name):
+            if isinstance(reading, ServiceName):
+                states.append(state_of(self._facade, self._wanted(reading)))
+            elif isinstance(reading, NodeName):
+                states.append(completeness.state(reading.datacenter))
+        # Without a reading, it is an address, or may be in a datacenter whose members are all missing.
+        return states or [completeness.state()]
 
     def _watch(self, sources: Sources, *watches: TopicWatch) -> None:
         for watch in watches:
@@ -254,7 +260,8 @@ class Zone:
             self._watch(lookup.sources, *FAILOVER_WATCHES)
         if not selection.instances:
             return _Found() if (yield from self._is_branch(name)) else None
-        ttl = 0 if selection.partial_reason else self._options.service_ttl(name.service)
+        is_partial = decide(Api.DNS, Result.ORDINARY, selection.state).is_partial
+        ttl = 0 if is_partial else self._options.service_ttl(name.service)
         return (yield from self._service_records(selection.instances, ttl, lookup))
 
     def _is_branch(self, name: ServiceName) -> Steps[bool]:

@@ -356,9 +356,11 @@ class CatalogView:
 
     def has_leader(self) -> bool:
         """Return whether the catalog has synced and any member is alive."""
-        return not self.completeness.is_partial and any(
-            member.serf_status is Status.ALIVE for member in self._node.membership
-        )
+        return not self.completeness.is_partial and self.has_alive_member()
+
+    def has_alive_member(self) -> bool:
+        """Return whether any member is alive, which may be this node."""
+        return any(member.serf_status is Status.ALIVE for member in self._node.membership)
 
     def is_unconfirmed(self, member_id: str) -> bool:
         """Return whether a member may only seem failed because this node is cut off."""

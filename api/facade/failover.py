@@ -19,6 +19,7 @@ from shoal.api.facade.service_health import Instance
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
+from shoal.node.view.read_policy import ReadState, Result
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.datacenter_names import distinct_datacenters
 from shoal.protocol.status import Status
@@ -36,10 +37,15 @@ class Selection(msgspec.Struct, frozen=True):
     """Where the instances are, or empty for anywhere. If there are none, the last one that was tried, in lowercase."""
     failovers: int
     """How many datacenters were tried after the origin."""
-    partial_reason: str
-    """Why a complete view might give another result. If it is set, an empty result must be reported as an error."""
+    state: ReadState
+    """What this node knew of the datacenters that the result depends on."""
     is_local: bool = False
     """Whether a failover lookup began and ended in this node's datacenter."""
+
+    @property
+    def result(self) -> Result:
+        """Which kind of result this is, for a front end that sends all of the instances."""
+        return Result.ORDINARY if self.instances else Result.NOTHING
 
 
 class Failover:
@@ -73,19 +79,21 @@ class Failover:
         order = [origin, *self._alternatives(origin)]
         offering = [name for name in order if name in healthy]
         if not offering:
-            return Selection([], order[-1], len(order) - 1, self.partial_reason(origin))
+            return Selection([], order[-1], len(order) - 1, self.state(origin))
         chosen = next(filter(is_usable, offering), offering[0])
 
         # A node that reaches no standby either may be the one that is cut off, so its verdicts prove nothing.
-        reason = "" if origin in healthy else self._catalog.completeness.partial_reason(origin)
-        if reason and not (is_usable(chosen) and self._has_verdicts(origin)):
-            return Selection([], origin, 0, reason)
+        completeness = self._catalog.completeness
+        is_origin_unknown = origin not in healthy and completeness.is_partial_in(origin)
+        if is_origin_unknown and not (is_usable(chosen) and self._has_verdicts(origin)):
+            return Selection([], origin, 0, completeness.state(origin))
         return self._selection(healthy, order[: order.index(chosen) + 1])
 
     def _selection(self, healthy: dict[str, list[Instance]], tried: list[str]) -> Selection:
         instances = healthy[tried[-1]]
         is_local = tried == [self._catalog.datacenter.lower()]
-        return Selection(instances, instances[0].node.datacenter, len(tried) - 1, self._first_reason(tried), is_local)
+        state = self._catalog.completeness.state(*tried)
+        return Selection(instances, instances[0].node.datacenter, len(tried) - 1, state, is_local)
 
     def _has_verdicts(self, datacenter: str) -> bool:
         """Return whether a datacenter is in doubt only because many of its members have been declared failed."""
@@ -106,16 +114,12 @@ class Failover:
             has_failed = True
         return has_failed
 
-    def partial_reason(self, origin: str = "") -> str:
-        """Return why an empty result cannot be trusted. A datacenter counts even if all its members are missing."""
+    def state(self, origin: str = "") -> ReadState:
+        """Return what this node knows of the datacenters to try. One counts even if all its members are missing."""
         if not self.configured:
-            return self._catalog.completeness.partial_reason()
-        return self._first_reason((origin or self._catalog.datacenter, *self.configured))
+            return self._catalog.completeness.state()
+        return self._catalog.completeness.state(origin or self._catalog.datacenter, *self.configured)
 
     def _alternatives(self, origin: str) -> Sequence[str]:
         known = self.ranking.nearest_to(origin)
         return [name for name in self.configured if name in known] if self.configured else known
-
-    def _first_reason(self, datacenters: Iterable[str]) -> str:
-        reasons = map(self._catalog.completeness.partial_reason, datacenters)
-        return next(filter(None, reasons), "")

@@ -13,6 +13,7 @@ from shoal.api.facade.facade import Facade
 from shoal.api.facade.failover import FAILOVER_WATCHES, Selection
 from shoal.api.facade.service_health import HealthFilter, Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
+from shoal.node.view.read_policy import ReadState
 from shoal.protocol.catalog.registration import OWN_SERVICE
 
 
@@ -73,7 +74,7 @@ def find(facade: Facade, lookup: Lookup, *, with_checks: bool = True) -> Steps[S
     candidates = yield from filter_offers(catalog, lookup, catalog.offers(lookup.service), with_checks=with_checks)
     if lookup.fails_over:
         return (yield from facade.failover.select(candidates, lookup.datacenter))
-    return Selection(candidates, lookup.datacenter, 0, partial_reason(facade, lookup))
+    return Selection(candidates, lookup.datacenter, 0, state_of(facade, lookup))
 
 
 def filter_offers(
@@ -91,11 +92,13 @@ def filter_offers(
     return instances
 
 
-def partial_reason(facade: Facade, lookup: Lookup) -> str:
-    """Return why an empty result cannot be trusted, or an empty string if it can."""
+def state_of(facade: Facade, lookup: Lookup) -> ReadState:
+    """Return what this node knows of the datacenters that a lookup covers."""
     if lookup.fails_over:
-        return facade.failover.partial_reason(lookup.datacenter)
-    return facade.catalog.completeness.partial_reason(lookup.datacenter or None)
+        return facade.failover.state(lookup.datacenter)
+    if lookup.datacenter:
+        return facade.catalog.completeness.state(lookup.datacenter)
+    return facade.catalog.completeness.state()
 
 
 def as_registered(lookup: Lookup, instances: list[Instance]) -> Steps[list[Instance]]:

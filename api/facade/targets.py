@@ -14,6 +14,7 @@ from shoal.api.facade.facade import Facade
 from shoal.api.facade.lookup import Lookup, as_registered, find
 from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
+from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.address import format_host_port, is_loopback, pack_host
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 
@@ -39,7 +40,9 @@ def incomplete_reason(facade: Facade) -> str:
     """
     completeness = facade.catalog.completeness
     has_all = completeness.missing() and all(map(facade.catalog.lists_as_failed, completeness.missing()))
-    return facade.away_reason or (completeness.unreadable_reason if has_all else completeness.partial_reason())
+    # Omitting a target says that it does not exist.
+    result = Result.ORDINARY if has_all else Result.NOTHING
+    return facade.away_reason or completeness.decide(Api.NATIVE, result).error
 
 
 def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:

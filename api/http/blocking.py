@@ -8,7 +8,7 @@ import random
 from collections.abc import Hashable, Sequence
 from functools import partial
 from math import inf
-from typing import Final, NoReturn, TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -18,6 +18,7 @@ from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, is_native
 from shoal.node.runtime.scheduler import Backoff, Steps
+from shoal.node.view.read_policy import Api, Decision, Outcome, ReadState, Result, decide
 
 WAIT_DEFAULT_S: Final = 300.0
 WAIT_MAX_S: Final = 600.0
@@ -37,77 +38,62 @@ T = TypeVar("T")
 
 
 def require_sync(request: Request, catalog: CatalogView) -> None:
-    """Return if a cluster-wide read may be served. Call it before any cache lookup or index comparison.
-
-    `?stale` is no exception: a Consul or Nomad client without servers fails those reads too, and an empty catalog is
-    not an old one.
+    """Return if a cluster-wide read may be served at all. Call it before any cache lookup or index comparison.
 
     Raises:
         MustWait: the node is loading its catalog, or is about to.
-        Problem: it cannot sync, or is shutting down: 503 on the native routes, 500 in the dialects.
+        Problem: it cannot sync, or is shutting down.
     """
-    wait_for_sync(request, catalog)
-    if reason := catalog.completeness.unreadable_reason:
-        raise _unavailable(request, reason)
+    if not catalog.completeness.is_readable:
+        require_servable(request, catalog, Result.ORDINARY)
 
 
-def wait_for_sync(request: Request, catalog: CatalogView) -> None:
-    """Raise `MustWait` as `require_sync` does, but return in place of an error."""
-    if catalog.completeness.unreadable_reason and catalog.completeness.hold_s and request.waited_s < inf:
-        raise MustWait(partial(_wait_for_load, request, catalog), inf)
-
-
-def require_contact(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
-    """Return if an empty result can be trusted. Call it before reporting that something does not exist.
-
-    Args:
-        datacenter: the only one that the result covers, or None if it covers all.
-
-    Raises:
-        MustWait: the node is about to learn the facts of a member that has just returned.
-        Problem: the node is cut off from its cluster: 503 on the native routes, 500 in the dialects.
-    """
-    require_certainty(request, catalog, catalog.completeness.partial_reason(datacenter))
-
-
-def require_listable(request: Request, catalog: CatalogView, datacenter: str | None = None) -> None:
-    """Like `require_contact`, for a list of services or an empty result of the Consul and Nomad APIs.
+def require_servable(
+    request: Request, catalog: CatalogView, result: Result, state: ReadState | None = None
+) -> Decision:
+    """Return if a result may be sent. The decision says whether to mark it as partial.
 
     `?stale` and `?cached` are no exceptions. A Consul client without servers fails a stale read too. It serves a cached
     result only if it has one from before the outage, which is what the caller already has.
+
+    Args:
+        state: that of the result's datacenters, if it does not cover them all.
+
+    Raises:
+        MustWait: the node is loading its catalog, or is about to learn the facts of a member that has just returned.
+        Problem: the result may be wrong: 503 on the native routes, 500 in the dialects.
     """
-    if reason := catalog.completeness.unlistable_reason(datacenter):
-        wait_or_fail(request, catalog, reason)
+    decision = decide(_api_of(request), result, state or catalog.completeness.state())
+    if not decision.error:
+        return decision
+    wait_as_decided(request, catalog, decision)
+    suffix = ", and nothing in its partial view matches" if result is Result.NOTHING else ""
+    raise _unavailable(request, decision.error + suffix)
 
 
-def require_certainty(request: Request, catalog: CatalogView, reason: str) -> None:
-    """Like `require_contact`, given the `partial_reason` of a lookup."""
-    if reason:
-        wait_or_fail(request, catalog, f"{reason}, and nothing in its partial view matches")
+def wait_as_decided(request: Request, catalog: CatalogView, decision: Decision) -> None:
+    """Raise `MustWait` if a decision is to wait, unless the request has already waited in vain."""
+    if request.waited_s == inf:
+        return
+    if decision.outcome is Outcome.HOLD:
+        raise MustWait(partial(_wait_for_load, request, catalog), inf)
+    if decision.outcome is Outcome.WAIT:
+        raise MustWait(catalog.completeness.wait_for_returned_peers, catalog.completeness.lookup_wait_s)
 
 
-def wait_or_fail(request: Request, catalog: CatalogView, reason: str) -> NoReturn:
-    """Raise as `require_contact` does."""
-    wait_for_returned_peers(request, catalog)
-    raise _unavailable(request, reason)
-
-
-def wait_for_returned_peers(request: Request, catalog: CatalogView) -> None:
-    """Raise `MustWait` if the facts of a member that has just returned are about to arrive. Call it before failing."""
-    wait_s = catalog.completeness.lookup_wait_s
-    if wait_s and request.waited_s < inf:
-        raise MustWait(catalog.completeness.wait_for_returned_peers, wait_s)
+def _api_of(request: Request) -> Api:
+    return Api.NATIVE if is_native(request.path) else Api.DIALECT
 
 
 def _unavailable(request: Request, reason: str) -> Problem:
-    if is_native(request.path):
+    if _api_of(request) is Api.NATIVE:
         return Problem(503, "CATALOG_UNAVAILABLE", reason, {"Retry-After": "1"})
     return Problem(500, "CATALOG_UNAVAILABLE", f"{NO_LEADER}: {reason}")
 
 
 async def _wait_for_load(request: Request, catalog: CatalogView) -> None:
     await catalog.completeness.wait_for_load()
-    if catalog.completeness.unreadable_reason:  # the load has stalled, or the node is shutting down
+    if not catalog.completeness.is_readable:  # the load has stalled, or the node is shutting down
         request.waited_s = inf
 
 

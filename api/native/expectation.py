@@ -5,7 +5,7 @@ from typing import Literal
 import msgspec
 
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_contact, require_sync
+from shoal.api.http.blocking import require_servable, require_sync
 from shoal.api.http.body import json_response, read_body
 from shoal.api.http.encoding import format_moment
 from shoal.api.http.handlers import Handlers
@@ -14,6 +14,7 @@ from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import ClearedExpectationAnswer, ExpectationAnswer, ExpectationsAnswer
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.view.read_policy import Result
 from shoal.protocol.catalog.expectation import Expectation, Where
 
 
@@ -34,7 +35,7 @@ class ExpectationRoutes(Handlers):
         require_sync(request, self._facade.catalog)
         expectations = self._facade.expectations.current()
         if not expectations:
-            require_contact(request, self._facade.catalog)
+            require_servable(request, self._facade.catalog, Result.NOTHING)
         return json_response(request, {"expectations": [_answer(one) for one in expectations]})
 
     @operation(Scope.ADMIN, PRETTY, body=ExpectationChange, is_body_optional=True, answer=ExpectationAnswer)

@@ -6,7 +6,7 @@ from shoal.api.facade.members import MemberView
 from shoal.api.facade.rendezvous import read_weight, score
 from shoal.api.facade.round_trip import estimate_round_trip
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_contact
+from shoal.api.http.blocking import require_servable
 from shoal.api.http.body import json_response
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
@@ -17,6 +17,7 @@ from shoal.api.native.member import member_answer
 from shoal.api.native.member_filter import FILTERS_MAX
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import Steps
+from shoal.node.view.read_policy import Result
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 
@@ -77,7 +78,7 @@ class LookupRoutes(Handlers):
                     best, best_score = member, own
             yield
         if best is None:
-            require_contact(request, self._facade.catalog)
+            require_servable(request, self._facade.catalog, Result.NOTHING)
             wanted = " ".join(sorted(map("=".join, tags)))
             message = f"no live member has {quote_input(wanted)}" if wanted else "no member is alive"
             raise Problem(404, "NO_OWNER", message)

@@ -18,6 +18,7 @@ from shoal.api.native.cluster import MaintenanceChange
 from shoal.api.native.service import check_answer, maintenance_answer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import Steps
+from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.catalog.check import CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import NotTtl
 from shoal.protocol.catalog.service import NoSuchService, Service
@@ -89,7 +90,8 @@ class RegistrationRoutes(Handlers):
         if not await self._facade.services.deregister_service(service_id):
             # The status stays 404 in any view, because programs repeat the deregistration of their own services.
             problem = _not_found(service_id)
-            if self._facade.catalog.completeness.unlistable_reason(self._facade.catalog.datacenter):
+            catalog = self._facade.catalog
+            if catalog.completeness.decide(Api.DIALECT, Result.LIST, catalog.datacenter).error:
                 advice = "it may be cut off from its cluster, so ask another member to retire a lost service"
                 raise Problem(problem.status, problem.code, f"{problem.message}; {advice}")
             raise problem

@@ -25,9 +25,8 @@ from shoal.api.http.blocking import (
     bound_wait_s,
     build_with_backoff,
     index_of,
-    require_certainty,
     require_change,
-    require_contact,
+    require_servable,
     require_sync,
 )
 from shoal.api.http.cache import ResponseCache, entry_size, result_key
@@ -49,6 +48,7 @@ from shoal.api.native.answers import (
 from shoal.api.native.service_summary import datacenter_names, list_problems, summarize_services
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
+from shoal.node.view.read_policy import Result
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
 from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.catalog.listed import ListedCheck
@@ -137,7 +137,7 @@ class ServiceListRoutes(Handlers):
         require_sync(request, catalog)
         found = catalog.node(node)
         if found is None:
-            require_contact(request, catalog)
+            require_servable(request, catalog, Result.NOTHING)
             raise Problem(404, "NOT_FOUND", f"the node {quote_input(node)} is not in the catalog")
         watches = (TopicWatch("node", found.name),)
         index = self._index_when_due(request, watches)
@@ -146,7 +146,7 @@ class ServiceListRoutes(Handlers):
     def _list_services(self, request: Request) -> Steps[Fields]:
         fields = yield from list_services(self._facade)
         if fields["services"] is NO_SERVICES:
-            require_contact(request, self._facade.catalog)
+            require_servable(request, self._facade.catalog, Result.NOTHING)
         return fields
 
     def _index_when_due(self, request: Request, watches: tuple[TopicWatch, ...]) -> int:
@@ -217,7 +217,7 @@ def list_instances(request: Request, facade: Facade, lookup: Lookup) -> Steps[Fi
     selection = yield from find(facade, lookup)
     instances = yield from as_registered(lookup, selection.instances)
     if not instances:
-        require_certainty(request, catalog, selection.partial_reason)
+        require_servable(request, catalog, Result.NOTHING, selection.state)
     yield from limit_repeats([one.node_checks for one in instances])
     describe = _weighted_answer if lookup.is_for_dns else instance_answer
     answers = (describe(one, redact_checks(one.checks, request.is_redacted)) for one in instances)

@@ -15,7 +15,7 @@ from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.targets import Target, agent_targets, incomplete_reason, service_targets
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.blocking import index_of, require_contact, require_sync
+from shoal.api.http.blocking import index_of, require_servable, require_sync
 from shoal.api.http.cache import ResponseCache, entry_size, result_key
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.handlers import Handlers
@@ -26,6 +26,7 @@ from shoal.api.native.answers import TargetGroupAnswer
 from shoal.api.native.member_filter import FILTERS_MAX
 from shoal.api.openapi.parameters import PRETTY, SERVICE_TAG
 from shoal.node.runtime.scheduler import Steps
+from shoal.node.view.read_policy import Result
 from shoal.protocol.error import InvalidRequest
 
 SERVICE: Final = Parameter(
@@ -105,7 +106,7 @@ class TargetRoutes(Handlers):
             targets += yield from service_targets(self._facade, name, tags, client)
         self._require_complete()
         if not targets:
-            require_contact(request, self._facade.catalog)
+            require_servable(request, self._facade.catalog, Result.NOTHING)
         groups = (_group(one, self._node_labels(one.instance.node) | _service_labels(one)) for one in targets)
         return (yield from write_response(JsonList(groups), request.query().is_pretty))
 

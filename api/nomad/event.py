@@ -119,7 +119,7 @@ class NomadEventStreams(Handlers):
         scopes = subscription.scopes
 
         def may_continue() -> bool:
-            has_ended = closing.is_set() or self._facade.catalog.completeness.unreadable_reason
+            has_ended = closing.is_set() or not self._facade.catalog.completeness.is_readable
             return not has_ended and self._access.allows(request, *scopes)
 
         body = self._follow(subscription, index, closing, may_continue)

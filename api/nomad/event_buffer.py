@@ -22,6 +22,7 @@ from shoal.api.http.blocking import index_of
 from shoal.api.nomad.answers import NomadEvent, NomadNode, NomadRegistration
 from shoal.api.nomad.service import NAMESPACE, available, registration
 from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID
 
 SERVICE: Final = "Service"
@@ -109,7 +110,7 @@ class EventBuffer:
             for id in sorted(self._reported.keys() - current.keys()):
                 entries += _compare(self._reported[id], _NOTHING, index)
                 await yield_if_busy()
-            if catalog.completeness.unreadable_reason:  # a leave empties the catalog, but deregisters nothing
+            if not catalog.completeness.is_readable:  # a leave empties the catalog, but deregisters nothing
                 return
             self._reported = current
             self._index = index
@@ -120,7 +121,8 @@ class EventBuffer:
         catalog = self._facade.catalog
         index = catalog.index(TopicWatch("node", node.name))
         is_in_doubt = node.is_failed and catalog.is_unconfirmed(node.member_id)
-        if index == before.index or (is_in_doubt and catalog.completeness.unlistable_reason()):
+        result = Result.ONLY_DOUBTED if is_in_doubt else Result.ORDINARY
+        if index == before.index or catalog.completeness.decide(Api.DIALECT, result).error:
             return before
         rows = (registration(node, service) for service in available(catalog, node, catalog.services_of(node)))
         member = None if node.is_external else self._facade.members.named(node.name)

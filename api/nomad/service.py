@@ -19,8 +19,7 @@ from shoal.api.http.blocking import (
     build_with_backoff,
     index_of,
     require_change,
-    require_contact,
-    require_listable,
+    require_servable,
     require_sync,
 )
 from shoal.api.http.cache import ResponseCache, entry_size, result_key
@@ -40,6 +39,7 @@ from shoal.api.nomad.member import check_region
 from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
+from shoal.node.view.read_policy import Result
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
@@ -73,18 +73,17 @@ class ServiceRoutes(Handlers):
     def list(self, request: Request) -> Steps[Response]:
         """List the names of the services, each with the tags of all its instances."""
         query = self._begin(request)
-        require_listable(request, self._facade.catalog)
+        require_servable(request, self._facade.catalog, Result.LIST)
 
         def build() -> Steps[Built]:
             tags = yield from self._tags_in(query)
-            require_listable(request, self._facade.catalog)  # it may have been cut off between two steps
             if not (tags and _is_default_namespace(query)):
                 return [], ""
             named = yield from tags.in_order()
             shapes = (JsonObject.of(NomadTaggedService, ServiceName=name, Tags=JsonList(tags)) for name, tags in named)
             return JsonList([JsonObject.of(NomadServices, Namespace=NAMESPACE, Services=JsonList(shapes))]), ""
 
-        return self._respond(request, NAMES_WATCHES, build(), is_lookup=False)
+        return self._respond(request, NAMES_WATCHES, build(), is_list=True)
 
     @operation(
         Scope.SERVICE_READ,
@@ -153,13 +152,9 @@ class ServiceRoutes(Handlers):
         return query
 
     def _respond(
-        self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built], *, is_lookup: bool = True
+        self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built], *, is_list: bool = False
     ) -> Steps[Response]:
-        """Block if requested, then return the cached response or build a new one.
-
-        An empty lookup is an error for as long as the view is partial. The list of names is not a lookup: even if it is
-        empty, it is served once `isolation_grace` is over.
-        """
+        """Block if requested, then return the cached response or build a new one."""
         query = request.query()
         catalog = self._facade.catalog
         wait_s = query.read("wait", parse_go_seconds, 0.0)
@@ -174,18 +169,22 @@ class ServiceRoutes(Handlers):
             body, next_token = yield from build_with_backoff(
                 request, self._backoff, watches, version, wait_s if index else 0.0, steps
             )
-            if is_lookup and body.rstrip() == b"[]":
-                require_contact(request, catalog)
-                require_listable(request, catalog)
+            decision = require_servable(request, catalog, Result.LIST if is_list else _classify_lookup(body))
+            has_leader = not decision.is_partial and catalog.has_alive_member()
             headers = [
                 ("X-Nomad-Index", str(version[0])),
                 ("X-Nomad-LastContact", "0"),
-                ("X-Nomad-KnownLeader", "true" if catalog.has_leader() else "false"),
+                ("X-Nomad-KnownLeader", "true" if has_leader else "false"),
                 *(((NEXT_TOKEN_HEADER, next_token),) if next_token else ()),
             ]
             response = Response(body, extra=headers)
             self._cache.keep(key, version, response, entry_size(request, body))
         return response
+
+
+def _classify_lookup(body: bytes) -> Result:
+    """Nomad's API omits the instances of failed members, so a lookup never has only instances in doubt."""
+    return Result.NOTHING if body.rstrip() == b"[]" else Result.ORDINARY
 
 
 def _write(build: Steps[Built], is_pretty: bool) -> Steps[tuple[bytes, str]]:

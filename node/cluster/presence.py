@@ -26,9 +26,9 @@ from shoal.node.runtime.host import new_rng
 from shoal.node.storage.state import State
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
-from shoal.node.view.completeness import NOT_SYNCED, STOPPING
 from shoal.node.view.member_list import MemberList
 from shoal.node.view.peer_feed import PeerFeed
+from shoal.node.view.read_policy import NOT_SYNCED, STOPPING
 from shoal.protocol.address import Address
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced

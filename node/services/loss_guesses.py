@@ -179,7 +179,7 @@ class LossGuesses:
         # After a suspension, verdicts come late. The peers may not have settled those members' endings yet.
         is_catching_up = self._context.unheard.is_recent(self._driver.now)
         has_peer = bool(self._context.peers.count(LIVE))
-        return has_peer and not is_catching_up and not self._completeness.partial_reason(datacenter)
+        return has_peer and not is_catching_up and not self._completeness.is_partial_in(datacenter)
 
     def _settle_endings(self) -> None:
         is_in_touch = self._context.peers.count(LIVE) and not self._completeness.is_partial

@@ -8,8 +8,12 @@ node whose services it still has to wait for.
 Read `protocol.swim.peer_table` first. It is the state machine that this package drives. Then read in this order:
 
     peer_feed           turns the engine's effects into inputs of the state machine
-    completeness        tells the front ends what they may serve
-    list_guard          limits the time for which a node that is alone fails its lists of services
+    departure           says why a peer is gone
+    read_policy         decides whether a front end serves a result, marks it as partial, waits or fails
+    completeness        sums up the view as the input of that decision
+    route_guard         finds out when a list of services would cost a load balancer its routes
+    isolation_grace     limits the time for which a node that is alone assumes that the fault is its own
+    first_load          follows a starting node until it has the services of its members
     datacenters         finds the datacenters that can be trusted although the view is partial
     fact_count          publishes what peers need in order to judge their own views
     member_list         stores the members, and remembers them after a restart

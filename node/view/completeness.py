@@ -1,25 +1,13 @@
-"""Tells every front end whether it may serve a result, or must return an error because the result may be wrong.
-
-A load balancer keeps its routes when a lookup fails, but drops them when a lookup succeeds without them. Suppose that
-host B runs the service `web`, and a load balancer reads the catalog from host A. When A restarts, it lacks B's services
-until it has synced. When A's firewall breaks, it declares B failed. In both cases `web` works, and A must not report
-that it has no healthy instance.
+"""Tells every front end how much this node knows, so that `read_policy` can decide what it may send.
 
 Each member publishes its services and checks as signed key-value pairs, called *facts*. `peer_feed` reports how much of
 that this node knows as a `View`. The view is *partial* while some peers are *in doubt*. A peer is in doubt if this node
 awaits its facts, or if it failed in a *large loss*: more than half of the members went silent together, so the fault
 may be this node's own. If all of two or more peers did, the node is *isolated*.
 
-A front end asks one of three questions. Each returns the reason for an error, or an empty string:
-
-    unreadable_reason   May I serve anything?              Not while the node waits for its first sync, or exits.
-    partial_reason      May I say that nothing matches?    Not while the view is partial.
-    unlistable_reason   May I list all services?           Not for a while after the node is left alone (`list_guard`).
-
-The last two include the first. `is_readable` and `is_partial` are the first two as booleans.
-
-A restart should fail no lookup, so DNS and HTTP *hold* a read while the catalog is on its way (`hold_s`). A node that
-cannot sync holds nothing, because its clients are better off with an error that sends them to their next server.
+`state` sums that up for the datacenters of one result, and `decide` passes it to the policy. This module also has the
+waits that a decision can ask for. A restart should fail no lookup, so DNS and HTTP *hold* a read while the catalog is
+on its way (`wait_for_load`), and a lookup waits briefly for a member that has returned (`wait_for_returned_peers`).
 """
 
 import logging
@@ -33,8 +21,9 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.node.view.datacenters import PeerDatacenters
 from shoal.node.view.fact_count import Doubt
-from shoal.node.view.list_guard import ListGuard
 from shoal.node.view.member_list import MemberList
+from shoal.node.view.read_policy import ISOLATED, STOPPING, Api, Decision, Guard, Knowledge, ReadState, Result, decide
+from shoal.node.view.route_guard import RouteGuard
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex
 from shoal.protocol.swim.peer_table import FirstSync, View
@@ -43,14 +32,13 @@ from shoal.protocol.ulid import MemberId, format_ulid
 SYNC_WAIT_S: Final = 3.0
 """How long reads are held for a sync to begin, or to bring more. It is shorter than common clients' timeout of 5 s."""
 
-NOT_SYNCED: Final = "this node has not synced its catalog with the cluster yet"
-STOPPING: Final = "this node is leaving its cluster and shutting down"
-CATALOG_FULL: Final = "the catalog is full, so this node has dropped instances"
-_REASONS: Final = {
-    View.UNJOINED: NOT_SYNCED,
-    View.PARTIAL: "this node may be cut off from its cluster",
-    View.ISOLATED: "this node is isolated from its cluster",
+_KNOWLEDGE: Final = {
+    View.UNJOINED: Knowledge.UNJOINED,
+    View.PARTIAL: Knowledge.PARTIAL,
+    View.ISOLATED: Knowledge.ISOLATED,
+    View.COMPLETE: Knowledge.COMPLETE,
 }
+_CERTAIN: Final = ReadState()
 
 _log = logging.getLogger("shoal.catalog")
 
@@ -76,46 +64,48 @@ class Completeness:
         self._members = members
         self._state = state
         self.datacenters = PeerDatacenters(self._peers)
-        self.list_guard = ListGuard(driver, members, state, grace_s)
+        self.guard = RouteGuard(driver, members, self.datacenters, state, grace_s)
         self._trusted: frozenset[str] | None = None
         """The lowercase datacenters for which an empty result is true, or None for all."""
         self._on_change = on_change
         self._reported = self._summarize(Doubt.NONE)
         self._changed = trio.Event()
 
-    @property
-    def unreadable_reason(self) -> str:
-        """Why no cluster-wide read may be served. A node that leaves in order to exit has emptied its catalog."""
+    def state(self, *datacenters: str) -> ReadState:
+        """Return what this node knows of some datacenters, in any case, or by default of all."""
+        is_exiting = self._context.standing.is_exiting
+        if self.view is View.COMPLETE and self.guard.overall is Guard.OFF and not is_exiting:
+            return _CERTAIN
+        return ReadState(self._knowledge(datacenters), self.guard.of(datacenters), bool(self.lookup_wait_s))
+
+    def _knowledge(self, datacenters: tuple[str, ...]) -> Knowledge:
         if self._context.standing.is_exiting:
-            return STOPPING
-        return NOT_SYNCED if self.view is View.WAITING else ""
+            return Knowledge.STOPPING
+        if self.view is View.WAITING:
+            return Knowledge.LOADING if self.hold_s else Knowledge.STALLED
+        if datacenters and all(datacenter.lower() in (self._trusted or ()) for datacenter in datacenters):
+            return Knowledge.COMPLETE
+        if self.view is View.PARTIAL and self._membership.facts.is_full:
+            return Knowledge.FULL
+        return _KNOWLEDGE[self.view]
 
-    def partial_reason(self, datacenter: str | None = None) -> str:
-        """Return why an empty result is an error. It covers one datacenter, in any case, or by default all."""
-        if reason := self.unreadable_reason:
-            return reason
-        if self.view is View.COMPLETE or (datacenter is not None and datacenter.lower() in (self._trusted or ())):
-            return ""
-        return CATALOG_FULL if self.view is View.PARTIAL and self._membership.facts.is_full else _REASONS[self.view]
-
-    def unlistable_reason(self, datacenter: str | None = None) -> str:
-        """Return why a list of services is an error, even if it is not empty."""
-        if not self.list_guard.is_failing:
-            return self.unreadable_reason
-        # A site that loses its uplink has all of its own members, and goes on listing their services.
-        if datacenter is not None and not self.datacenters.may_lack(datacenter, self.list_guard.absent()):
-            return self.unreadable_reason
-        return self.partial_reason() or _REASONS[View.PARTIAL]
+    def decide(self, api: Api, result: Result, *datacenters: str) -> Decision:
+        """Return what to do with a result that covers some datacenters, or by default all."""
+        return decide(api, result, self.state(*datacenters))
 
     @property
     def is_readable(self) -> bool:
-        """Whether there is no `unreadable_reason`."""
-        return not self.unreadable_reason
+        """Whether the catalog is there at all: the node is neither waiting for its first sync nor exiting."""
+        return self.view is not View.WAITING and not self._context.standing.is_exiting
 
     @property
     def is_partial(self) -> bool:
-        """Whether there is a `partial_reason` for any datacenter."""
-        return bool(self.partial_reason())
+        """Whether this node may lack something in any datacenter."""
+        return self.view is not View.COMPLETE or self._context.standing.is_exiting
+
+    def is_partial_in(self, datacenter: str) -> bool:
+        """Return whether this node may lack something in one datacenter."""
+        return self._knowledge((datacenter,)) is not Knowledge.COMPLETE
 
     @property
     def is_isolated(self) -> bool:
@@ -138,18 +128,18 @@ class Completeness:
                 "send the request to a member, or rejoin first"
             )
 
-    def require_known_absent(self, subject: str, datacenter: str | None = None) -> None:
+    def require_known_absent(self, subject: str, *datacenters: str) -> None:
         """Check that a record does not exist in the cluster, given that a write has not found it on this node.
 
         Args:
             subject: names the record in the error.
-            datacenter: the one that the record would be in, or None if it belongs to the whole cluster.
+            datacenters: the one that the record would be in, or none if it belongs to the whole cluster.
 
         Raises:
             CatalogUnavailable: this node has left, or may have missed the record.
         """
         self.require_membership()
-        if reason := self.partial_reason(datacenter) or self.unlistable_reason(datacenter):
+        if reason := self.decide(Api.NATIVE, Result.NO_RECORD, *datacenters).error:
             raise CatalogUnavailable(
                 f"{reason}, so {subject} may exist without its knowledge: "
                 "try again later, or send the request to another member"
@@ -226,8 +216,8 @@ class Completeness:
             CatalogUnavailable: the node is shutting down.
         """
         await self.wait_readable()
-        if not self.is_readable:
-            raise CatalogUnavailable(self.unreadable_reason)
+        if reason := self.decide(Api.NATIVE, Result.ORDINARY).error:
+            raise CatalogUnavailable(reason)
 
     def update(self, doubt: Doubt) -> bool:
         """Follow the `PeerTable`. If anything has changed that readers can see, wake them and return true."""
@@ -237,7 +227,7 @@ class Completeness:
             self._trusted = None
         else:
             self._trusted = self.datacenters.trusted(self._driver.now, view, self._membership.get(self._context.own_id))
-        self.list_guard.update(view)
+        self.guard.update(view)
         summary = self._summarize(doubt)
         if summary == self._reported:
             return False
@@ -251,7 +241,7 @@ class Completeness:
 
     def _summarize(self, doubt: Doubt) -> tuple[object, ...]:
         peers = self._peers
-        doubts = (peers.doubted_count, doubt, self._trusted, self.list_guard.is_failing)
+        doubts = (peers.doubted_count, doubt, self._trusted, self.guard.overall)
         return self.view, peers.first_sync, peers.is_provisional, doubts, self._context.standing.is_exiting
 
 
@@ -259,7 +249,7 @@ def _log_change(before: View, view: View) -> None:
     if view is before:
         return
     if view is View.ISOLATED:
-        _log.warning("%s: check its network, or force-leave the members that are gone for good", _REASONS[view])
+        _log.warning("%s: check its network, or force-leave the members that are gone for good", ISOLATED)
     elif before is View.ISOLATED:
         _log.info("this node is no longer isolated")
     elif view is View.UNJOINED:

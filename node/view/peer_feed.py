@@ -31,6 +31,7 @@ import trio
 
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.completeness import Completeness
+from shoal.node.view.departure import Departure, why_gone
 from shoal.node.view.fact_count import Doubt, FactCounts, counts_facts, is_recount
 from shoal.node.view.member_list import MemberList
 from shoal.node.view.missing_fact import MISSING_KEY
@@ -65,7 +66,6 @@ from shoal.protocol.swim.peer_table import (
     View,
 )
 from shoal.protocol.swim.sync.reasons import SyncReason
-from shoal.protocol.swim.values.evidence import PathResult, dial_result
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import RELAYS_FACTS
 
@@ -117,7 +117,7 @@ class PeerFeed:
     def stop_joining(self, *, seeks_former_members: bool) -> None:
         """Stop expecting a cluster, because no seed leads to one. Former members get as long as in a large loss."""
         now = self._driver.now
-        alone_since = self.completeness.list_guard.alone_since  # it may be from an earlier run
+        alone_since = self.completeness.guard.grace.alone_since  # it may be from an earlier run
         sought_until = (now if alone_since is None else alone_since) + self._peers.doubt_s
         self._peers.stop_joining_at(sought_until if seeks_former_members else now)
         self._update()
@@ -182,11 +182,8 @@ class PeerFeed:
             self._peers.apply(now, Input.ENDED, [change.id])
         if change.kind is not ChangeKind.FAILED or (member := self._membership.get(change.id)) is None:
             return
-        # Only unexplained silence suggests that this node is cut off. A refused connection shows that the network
-        # works, and a member that announced a stop was expected to go silent.
-        is_refused = change.evidence is not None and dial_result(change.evidence.paths) is PathResult.REFUSED
-        is_planned = member.record.is_in_maintenance and self._is_every_peer_in_maintenance()
-        if is_refused or member.record.stop_grace_s or is_planned:
+        are_all_in_maintenance = member.record.is_in_maintenance and self._is_every_peer_in_maintenance()
+        if why_gone(member, change.evidence, are_all_in_maintenance=are_all_in_maintenance) is not Departure.SILENCE:
             self._peers.apply(now, Input.ENDED, [member.id])
         else:
             was_cut_off = self._peers.is_cut_off
@@ -195,10 +192,6 @@ class PeerFeed:
                 self._driver.engine.handle_absence(now)
 
     def _is_every_peer_in_maintenance(self) -> bool:
-        """Return whether maintenance would explain the silence of all peers, so that it cannot isolate this node.
-
-        If only some are in maintenance, they count as silent. A node whose cable is out must still find a large loss.
-        """
         return all(member.record.is_in_maintenance for member in self._listed(*PRESENT, SILENT))
 
     def _hears_nobody(self, failed: Member) -> bool:
@@ -208,8 +201,7 @@ class PeerFeed:
         is_long = silence_s >= ANSWERED_INTERVALS * context.settings.probe_interval_s
         if not is_long or context.answered_at >= failed.gone_at:
             return False
-        has_excuse = any(member.record.stop_grace_s for member in self._listed(*PRESENT))  # it announced a stop
-        return not has_excuse
+        return all(why_gone(member) is Departure.SILENCE for member in self._listed(*PRESENT))
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
         ids = self._members.follow(effect.ids)
@@ -217,8 +209,7 @@ class PeerFeed:
             member = self._membership.get(id)
             if (input := self._classify(id, member)) is not None:
                 self._peers.apply(self._driver.now, input, [id])
-            is_suspected = member is not None and member.status is Status.SUSPECT and not member.record.stop_grace_s
-            self._peers.set_suspected(id, is_suspected=is_suspected)
+            self._peers.set_suspected(id, is_suspected=member is not None and _is_going_silent(member))
             self._datacenters.update(id, self._members.known(id))
         self.witnesses.handle_members_changed(ids)
         self._update()
@@ -231,7 +222,7 @@ class PeerFeed:
         if member is not None and member.serf_status is Status.ALIVE:
             if state in (GONE, SILENT):
                 return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
-            is_stopping = bool(member.record.stop_grace_s)  # its last changes are in flight
+            is_stopping = why_gone(member) is Departure.ANNOUNCED_STOP  # its last changes are in flight
             is_outdated = self._coverage(member) is Coverage.OUTDATED
             return Input.APPEARED if is_outdated and not is_stopping else None
         if member is None and self._members.is_remembered(id):
@@ -354,8 +345,10 @@ class PeerFeed:
         """Do what is due."""
         now = self._driver.now
         overdue = self._members.fail_overdue()
-        self._peers.apply(now, Input.ENDED, [member.id for member in overdue if member.record.stop_grace_s])
-        self._peers.handle_silence(now, [member.id for member in overdue if not member.record.stop_grace_s])
+        silent = [member.id for member in overdue if why_gone(member) is Departure.SILENCE]
+        explained = [member.id for member in overdue if why_gone(member) is not Departure.SILENCE]
+        self._peers.apply(now, Input.ENDED, explained)
+        self._peers.handle_silence(now, silent)
         self._members.advance()
         if now >= self._counts.next_deadline:
             self._counts.publish_count()
@@ -412,9 +405,14 @@ class PeerFeed:
         return not all(map(self._membership.is_live, self.completeness.missing())) or self._lists_older_release()
 
     def _arm(self) -> None:
-        view_deadline = min(self._peers.next_deadline(self._driver.now), self.completeness.list_guard.next_deadline)
+        view_deadline = min(self._peers.next_deadline(self._driver.now), self.completeness.guard.next_deadline)
         deadlines = (self._members.next_deadline, self._counts.next_deadline, self.witnesses.next_deadline)
         self._timer.deadline = min(view_deadline, *deadlines)
+
+
+def _is_going_silent(member: Member) -> bool:
+    """Return whether a member is a suspect whose failure would count toward a large loss."""
+    return member.status is Status.SUSPECT and why_gone(member) is Departure.SILENCE
 
 
 def _had_left(member: Member) -> bool:

@@ -17,6 +17,7 @@ from shoal.node.arguments import (
 )
 from shoal.node.runtime.scheduler import Steps, gather, run_job
 from shoal.node.view.completeness import CatalogUnavailable
+from shoal.node.view.read_policy import Api, Result, decide
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.service import Service
@@ -96,8 +97,8 @@ def _find(facade: Facade, lookup: Lookup) -> Steps[list[Instance]]:
         if (member := members[node.member_id]) is not None:
             instances.append(Instance(member, one.service.value, one.status, is_external=node.is_external))
         yield
-    if not instances and selection.partial_reason:
-        reason = selection.partial_reason
+    result = Result.ORDINARY if instances else Result.NOTHING
+    if reason := decide(Api.NATIVE, result, selection.state).error:
         raise CatalogUnavailable(f"{reason}, so it cannot tell whether {lookup.service!r} has instances")
     return instances
 

@@ -15,6 +15,7 @@ from shoal.embedding.instance import Instance as EmbeddedInstance
 from shoal.embedding.ring import Ring
 from shoal.embedding.trio_node import Node
 from shoal.node.runtime.host import running_on
+from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.ulid import format_ulid
 from shoal.simulations.histories.datacenter_reads import (
     dns_names,
@@ -259,7 +260,7 @@ class _Reader:
 
 
 def _is_cut_off_alone(node: Node) -> bool:
-    return not node.is_partial and bool(node.completeness.unlistable_reason())
+    return not node.is_partial and bool(node.completeness.decide(Api.DIALECT, Result.LIST).error)
 
 
 def _version(instance: EmbeddedInstance) -> Instance:

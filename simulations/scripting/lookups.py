@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import HealthFilter
 from shoal.embedding.trio_node import Node
+from shoal.node.view.read_policy import Api, Result, decide
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.simulations.scripting.node_names import NodeNames
 from shoal.simulations.scripting.truth import NONE, Instance, Offers, Reach
@@ -95,7 +96,8 @@ def _fail_over(answers: Answers, service: str) -> None:
     health = HealthFilter.for_dns(only_passing=answers.node.config.dns_only_passing)
     selection = _finish(find(facade, Lookup(service, health=health, fails_over=True)))
     if not selection.instances:
-        (answers.failing if selection.partial_reason else answers.empty).add(service)
+        is_error = decide(Api.DNS, Result.NOTHING, selection.state).error
+        (answers.failing if is_error else answers.empty).add(service)
 
 
 def _finish(steps: Generator[Any, None, T]) -> T:

@@ -75,7 +75,7 @@ class Sites(Client):
         """Leave this node alone in dc1, and cut it off."""
         self.node.set_status(HOME, Status.LEFT)
         lose(self.node, 2, 3)
-        assert self.node.catalog.completeness.partial_reason()
+        assert self.node.catalog.completeness.is_partial
 
 
 async def test_fails_over_and_returns_home():
@@ -157,7 +157,7 @@ async def test_a_large_loss_at_home_fails_over_if_the_standby_responds():
     for number in (5, 6):
         sites.node.add_member(number)
     lose(sites.node, HOME, 5, 6)
-    assert sites.node.catalog.completeness.partial_reason("dc1")
+    assert sites.node.catalog.completeness.is_partial_in("dc1")
     await sites.expect(2, "dc2", 1)
     sites.measure("dc2", None)
     sites.measure("dc3", None)

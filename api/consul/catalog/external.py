@@ -18,12 +18,13 @@ from shoal.api.consul.request import read_fields
 from shoal.api.facade import Coordinate
 from shoal.api.facade.errors import CatalogUnavailable, MemberNamed
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_sync, wait_for_returned_peers, wait_for_sync
+from shoal.api.http.blocking import require_sync, wait_as_decided
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.parameters import DC, PRETTY
+from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.external_definition import ExternalDefinition
@@ -76,7 +77,8 @@ class ExternalRoutes(Handlers):
         if named_services or not replace_node:
             require_sync(request, self._facade.catalog)
         # Before the first sync, it could not replace an existing entry, and both would be listed for a moment.
-        wait_for_sync(request, self._facade.catalog)
+        catalog = self._facade.catalog
+        wait_as_decided(request, catalog, catalog.completeness.decide(Api.DIALECT, Result.ORDINARY))
         try:
             await self._facade.external.register(node, service, checks, replace_node=replace_node)
         except MemberNamed:
@@ -111,7 +113,7 @@ class ExternalRoutes(Handlers):
             self._access.require(Scope.AGENT_WRITE, request)
             await self._facade.cluster.force_leave(node, False)
         except CatalogUnavailable:
-            wait_for_returned_peers(request, catalog)
+            wait_as_decided(request, catalog, catalog.completeness.decide(Api.DIALECT, Result.NO_RECORD))
             raise
         return json_response(request, True)
 

@@ -28,11 +28,9 @@ from shoal.api.http.blocking import (
     build_with_backoff,
     index_of,
     require_change,
-    require_contact,
     require_delay,
-    require_listable,
+    require_servable,
     require_sync,
-    wait_or_fail,
 )
 from shoal.api.http.cache import RECENT_S, ResponseCache
 from shoal.api.http.encoding import write_json
@@ -42,6 +40,7 @@ from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, Problem, Response
 from shoal.node.runtime.scheduler import Backoff, Steps
+from shoal.node.view.read_policy import Api, Decision, Result
 
 COORDINATES: Final = TopicWatch("coordinates")
 
@@ -67,14 +66,13 @@ class NotFound(msgspec.Struct, frozen=True):
 
 
 class Covers(Enum):
-    """What a result is about. That decides whether it is an error while lists fail, even if it is not empty."""
+    """What a result is about. That decides which kind of `Result` it is."""
 
     ALL_SERVICES = auto()
-    """Always, because a load balancer drops the route of each service that it omits or shows as critical."""
+    """It is a list, even if it is empty."""
     INSTANCES = auto()
-    """If they are all on failed members, and some of those failures are in doubt."""
+    """They may all be on failed members, and some of those failures may be in doubt."""
     OTHER = auto()
-    """Never."""
 
 
 class Listing(msgspec.Struct, frozen=True):
@@ -164,7 +162,7 @@ class Lister(Handlers):
             is_shown = self._access.shows(request)
             require_sync(request, self._facade.catalog)
             if listing.covers is Covers.ALL_SERVICES:
-                require_listable(request, self._facade.catalog, options.datacenter)
+                self._require(request, Result.LIST, options)
             watches = [watch.within(options.datacenter) for watch in listing.watches]
             require_change(request, self._facade.catalog, watches, options.index, options.wait_s)
             return self._respond(request, listing, watches, options, is_shown)
@@ -178,27 +176,24 @@ class Lister(Handlers):
         index = index_of(self._facade.catalog, watches)
         if not is_shown:
             # The hidden result is an empty one. The error does not depend on what is hidden, so it reveals nothing.
-            require_listable(request, self._facade.catalog, options.datacenter)
             content = yield from Content.of(listing.hidden, index, options.is_pretty)
+            result = Result.LIST
         elif listing.key:
-            # Members may return or fail between two steps, so the check is made on both sides of the build.
-            yield from self._reject_guess(request, listing, options)
+            # Members may return or fail between two steps, so the question is asked on both sides of the build.
+            result = yield from self._classify(listing, options)
+            self._require(request, result, options)
             content = yield from self._find_or_build(request, listing, options, index)
-            yield from self._reject_guess(request, listing, options)
-            self._require_certain(request, listing, options, content)
+            result = yield from self._classify(listing, options, is_empty=content.is_empty)
         else:
             content = yield from self._build(listing, options, index)
+            result = Result.ORDINARY
+        decision = self._require(request, result, options)
         is_cached = listing.may_be_cached and options.query.first("cached") is not None
-        return content.response(self._known_leader(options.datacenter), is_cached)
+        return content.response(self._known_leader(decision), is_cached)
 
-    def _require_certain(self, request: Request, listing: Listing, options: Options, content: Content) -> None:
-        """Raise unless a result can be trusted. The view may have changed since it was built."""
+    def _require(self, request: Request, result: Result, options: Options) -> Decision:
         catalog = self._facade.catalog
-        is_list = listing.covers is Covers.ALL_SERVICES
-        if content.is_empty and not is_list:
-            require_contact(request, catalog, options.datacenter)
-        if content.is_empty or is_list:
-            require_listable(request, catalog, options.datacenter)
+        return require_servable(request, catalog, result, catalog.completeness.state(options.datacenter))
 
     def _find_or_build(self, request: Request, listing: Listing, options: Options, index: int) -> Steps[Content]:
         """Return the current content, or an earlier one that is large, recent and still new to this watcher."""
@@ -235,29 +230,39 @@ class Lister(Handlers):
     def _build(self, listing: Listing, options: Options, index: int) -> Steps[Content]:
         return (yield from Content.of(listing.build(Directory(self._facade, options)), index, options.is_pretty))
 
-    def _reject_guess(self, request: Request, listing: Listing, options: Options) -> Steps[None]:
-        """While lists fail, so does a result that has only instances on failed members, of which some are in doubt."""
+    def _classify(self, listing: Listing, options: Options, *, is_empty: bool = False) -> Steps[Result]:
+        """Return which kind of result a listing is."""
+        if listing.covers is Covers.ALL_SERVICES:
+            return Result.LIST
+        if is_empty:
+            return Result.NOTHING
+        if listing.covers is Covers.INSTANCES and (yield from self._has_only_doubted(listing, options)):
+            return Result.ONLY_DOUBTED
+        return Result.ORDINARY
+
+    def _has_only_doubted(self, listing: Listing, options: Options) -> Steps[bool]:
+        """Return whether a result has only instances on failed members, of which some are in doubt."""
         catalog = self._facade.catalog
 
         def is_in_doubt(node: CatalogNode) -> bool:
             return node.is_failed and catalog.is_unconfirmed(node.member_id)
 
-        reason = listing.covers is Covers.INSTANCES and catalog.completeness.unlistable_reason(options.datacenter)
-        if not reason or (yield from self._has_result(listing, options, lambda node: not node.is_failed)):
-            return
-        if (yield from self._has_result(listing, options, is_in_doubt)):
-            wait_or_fail(request, catalog, reason)
+        # Finding out takes two builds, which are wasted if such a result would be served too.
+        if not catalog.completeness.decide(Api.DIALECT, Result.ONLY_DOUBTED, options.datacenter).error:
+            return False
+        if (yield from self._has_result(listing, options, lambda node: not node.is_failed)):
+            return False
+        return (yield from self._has_result(listing, options, is_in_doubt))
 
     def _has_result(self, listing: Listing, options: Options, only: NodeFilter) -> Steps[bool]:
         """Return whether some nodes have a part in a result. Filters run during encoding, so that takes a build."""
         content = yield from Content.of(listing.build(Directory(self._facade, options, only)), 0, is_pretty=False)
         return not content.is_empty
 
-    def _known_leader(self, datacenter: str) -> str:
-        completeness = self._facade.catalog.completeness
-        if completeness.is_partial:
-            return "false" if completeness.partial_reason(datacenter) else "true"
+    def _known_leader(self, decision: Decision) -> str:
+        if decision.is_partial:
+            return "false"
         generation = self._facade.generation
-        if self._leader_header[0] != generation:  # `has_leader` may scan all members
-            self._leader_header = (generation, "true" if self._facade.catalog.has_leader() else "false")
+        if self._leader_header[0] != generation:  # `has_alive_member` may scan all members
+            self._leader_header = (generation, "true" if self._facade.catalog.has_alive_member() else "false")
         return self._leader_header[1]

@@ -16,7 +16,7 @@ from shoal.api.facade.failover import Selection
 from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import Instance, limit_repeats
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.blocking import require_certainty, require_listable, require_sync
+from shoal.api.http.blocking import require_servable, require_sync
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation
@@ -24,6 +24,7 @@ from shoal.api.http.request import QueryParameters, Request, parse_bool
 from shoal.api.http.responses import JSON_TYPE, Response
 from shoal.api.openapi.parameters import CACHED, CONSISTENT, DC, PRETTY, STALE, Index
 from shoal.node.runtime.scheduler import Steps, sort
+from shoal.node.view.read_policy import Api, Decision, Result, decide
 from shoal.protocol.address import pack_host
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 
@@ -59,7 +60,7 @@ class QueryRoutes(Handlers):
         origin = (options.datacenter or catalog.datacenter).lower()
         listed = [one for one in failover.configured if one != origin]
         nearest_count = 0 if failover.configured else len(failover.ranking.nearest_to(origin))
-        is_certain = not failover.partial_reason(origin)
+        is_certain = not decide(Api.DIALECT, Result.ORDINARY, failover.state(origin)).is_partial
         explanation: ConsulQueryExplanation = {
             "Query": _template(name, nearest_count, listed),
             "Index": 0,
@@ -71,23 +72,18 @@ class QueryRoutes(Handlers):
 
     def _respond(self, request: Request, name: str, options: Options, is_shown: bool) -> Steps[Response]:
         limit = _read_limit(options.query)
-        if not is_shown:
-            require_listable(request, self._facade.catalog, options.datacenter)
+        catalog = self._facade.catalog
+        if not is_shown:  # as in `listing`, the error does not depend on what is hidden
+            require_servable(request, catalog, Result.LIST, catalog.completeness.state(options.datacenter))
         if _wants_mesh(options.query) or not is_shown:
             selection = yield from self._facade.failover.select((), options.datacenter)
+            result = Result.ORDINARY
         else:
-            selection = yield from self._select(request, name, options.datacenter)
+            selection = yield from find(self._facade, Lookup(name, datacenter=options.datacenter, fails_over=True))
+            result = selection.result
+        decision = require_servable(request, catalog, result, selection.state)
         ordered = yield from self._ordered(request, selection.instances, options.query.first("near"))
-        return (yield from self._write(request, name, options, selection, ordered[:limit]))
-
-    def _select(self, request: Request, name: str, origin: str) -> Steps[Selection]:
-        selection = yield from find(self._facade, Lookup(name, datacenter=origin, fails_over=True))
-        if not selection.instances:
-            require_certainty(request, self._facade.catalog, selection.partial_reason)
-            failover = self._facade.failover
-            for datacenter in (origin, *failover.configured) if failover.configured else (None,):
-                require_listable(request, self._facade.catalog, datacenter)
-        return selection
+        return (yield from self._write(request, name, options, selection, ordered[:limit], decision))
 
     def _ordered(self, request: Request, instances: list[Instance], near: str | None) -> Steps[list[Instance]]:
         shuffle(instances)
@@ -106,10 +102,16 @@ class QueryRoutes(Handlers):
         return next((node.member_id for node, _ in holders), "")
 
     def _write(
-        self, request: Request, name: str, options: Options, selection: Selection, shown: list[Instance]
+        self,
+        request: Request,
+        name: str,
+        options: Options,
+        selection: Selection,
+        shown: list[Instance],
+        decision: Decision,
     ) -> Steps[Response]:
         yield from limit_repeats([one.node_checks for one in shown])
-        is_certain = not selection.partial_reason
+        is_certain = not decision.is_partial
         fields = {
             "Service": name,
             "Nodes": JsonList(entry_shapes(shown, request.is_redacted)),

@@ -22,7 +22,7 @@ class StatusRoutes(Handlers):
         require_sync(request, catalog)
         datacenter = read_datacenter(catalog, query)
         return json_response(
-            request, "" if catalog.completeness.partial_reason(datacenter) else catalog.leader(datacenter)
+            request, "" if catalog.completeness.is_partial_in(datacenter) else catalog.leader(datacenter)
         )
 
     @operation(None, DC, PRETTY, answer=Texts)

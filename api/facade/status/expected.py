@@ -34,7 +34,7 @@ def apply_expectations(
         service = expectation.service
         for datacenter in filter(includes, expectation.datacenters):
             tally = tallies.setdefault(ServiceKey(service, datacenter), Tally(health))
-            tally.expect_here(is_partial=bool(catalog.completeness.partial_reason(datacenter)))
+            tally.expect_here(is_partial=catalog.completeness.is_partial_in(datacenter))
         if expectation.where is Where.ANYWHERE:
             tallies[ServiceKey(service, ANYWHERE)] = yield from _count_everywhere(node, catalog, health, service)
         yield

@@ -18,6 +18,7 @@ from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
 from shoal.node.transport.driver import VERY_LATE_S
 from shoal.node.transport.path_check import PathCheck
+from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.protocol.license.utc_time import DAY_S, format_utc
 from shoal.protocol.path_condition import PathCondition
@@ -115,7 +116,8 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
     elif node.is_isolated:
         yield _problem(Kind.ISOLATED, "isolated from the cluster, whose state is unknown", is_critical=True)
     elif node.unjoined_reason and not any(one.status is Status.FAILED for one in facade.members.all()):
-        is_on_its_own = node.membership.live_count <= 1 and not node.completeness.unlistable_reason()
+        serves_lists = not node.completeness.decide(Api.DIALECT, Result.LIST).error
+        is_on_its_own = node.membership.live_count <= 1 and serves_lists
         effect = "; it lists only its own services" if is_on_its_own else ""
         yield _problem(Kind.NOT_JOINED, node.unjoined_reason + effect, is_critical=True)
     elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():

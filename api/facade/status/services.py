@@ -199,7 +199,7 @@ class ServiceHealth:
         tally = self._by_datacenter[loss.datacenter][loss.service]
         if not tally.total:
             tally.critical = 1
-            tally.is_in_doubt = bool(catalog.completeness.partial_reason(loss.datacenter))
+            tally.is_in_doubt = catalog.completeness.is_partial_in(loss.datacenter)
             tally.loss = loss
             if loss.has_failed:  # so that a dead datacenter's finding names it
                 self.affected[loss.node].add(ServiceKey(loss.service, loss.datacenter))

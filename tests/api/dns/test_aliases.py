@@ -11,6 +11,7 @@ import trio.testing
 from dns.rcode import Rcode
 
 from shoal.node.view.completeness import SYNC_WAIT_S
+from shoal.node.view.read_policy import Knowledge, ReadState
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import texts
 from tests.api.dns.upstream import Upstream, forwarding_client
@@ -119,7 +120,7 @@ async def test_local_alias_exists_even_if_its_target_does_not(client):
 async def test_partial_view_rules_no_target_out(client, monkeypatch):
     completeness = client.node.catalog.completeness
     with monkeypatch.context() as patch:
-        patch.setattr(type(completeness), "partial_reason", lambda *_: "no peer responds")
+        patch.setattr(type(completeness), "state", lambda *_: ReadState(Knowledge.PARTIAL))
         assert await client.lookup("db.corp.test") == "SERVFAIL"
         client.add("a", "10.0.0.1")
         assert await client.lookup("db.corp.test") == ["10.0.0.1", WEB]

@@ -24,6 +24,7 @@ from shoal.api.dns.upstream import PORTS_MAX, RESEND_S
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.runtime.sockets import bound_address
+from shoal.node.view.read_policy import Knowledge, ReadState
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import Client, texts
@@ -263,7 +264,7 @@ async def test_repacked_srv_targets_are_not_compressed(client, upstream):
 async def test_outside_reverse_names_do_not_depend_on_the_cluster(client, upstream, monkeypatch):
     upstream.records, completeness = ["host.example.test."], client.node.catalog.completeness
     with monkeypatch.context() as patch:
-        patch.setattr(type(completeness), "partial_reason", lambda *_: "no peer responds")
+        patch.setattr(type(completeness), "state", lambda *_: ReadState(Knowledge.PARTIAL))
         assert await client.lookup("none.service.consul") == "SERVFAIL"
         assert await client.lookup("9.2.0.192.in-addr.arpa", "PTR") == upstream.records
     client.node.node.peer_feed.start(FirstSync.JOINING)

@@ -3,7 +3,8 @@
 import pytest
 
 from shoal.node.config.text import quote_value
-from shoal.node.runtime.url_mask import UrlSecrets, mask_url
+from shoal.node.runtime.url_mask import UrlSecrets
+from shoal.protocol.url_mask import mask_url
 
 
 @pytest.mark.parametrize(
@@ -71,6 +72,49 @@ def test_webhook_shows_only_its_origin(url, shown):
 )
 def test_quoted_secrets_are_masked(url, text, shown):
     assert UrlSecrets(url).mask(text) == shown
+
+
+@pytest.mark.parametrize(
+    "parameter",
+    [
+        "service=payment-gateway",
+        "service=notifications",
+        "service=PaymentGateway",
+        "db=orders_replica_02",
+        "host=api-v2.eu-central-1.example.com",
+        "checks=database,cache",
+        "bypass=true",
+        "bypass=cache",
+        "cacheBypass=payment-gateway",
+        "auth=false",
+    ],
+)
+def test_ordinary_value_is_masked_only_as_part_of_the_query(parameter):
+    value = parameter.partition("=")[2]
+    secrets = UrlSecrets(f"http://h/a?{parameter}&token=s3cr")
+    assert secrets.mask(f"{value} s3cr /a?{parameter}&token=s3cr") == f"{value} *** /a?***"
+
+
+@pytest.mark.parametrize(
+    "parameter",
+    [
+        "token=payment-gateway",
+        "dbpass=horse",
+        "apiKey=horse",
+        "passphrase=correct-horse-battery",
+        "secret_id=correct-horse-battery",
+        "bypass_token=horse",
+        "bypass=9fK2mQ7xLp0aZr4T",
+        "x=123e4567-e89b-12d3-a456-426614174000",
+        "x=qwhdkzmvnrtplsgb",
+        "x=aBcDeFgHiJkLmN",
+        "x=123456789012",
+        "x=123-456-789-012",
+        "x=sk_live_4eC39HqLyjWD",
+    ],
+)
+def test_secret_value_is_masked_on_its_own(parameter):
+    assert UrlSecrets(f"http://h/a?{parameter}").mask(parameter.partition("=")[2]) == "***"
 
 
 def test_cut_leaves_no_part_of_a_secret():

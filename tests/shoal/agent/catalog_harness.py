@@ -8,6 +8,7 @@ from quart_trio import QuartTrio
 from shoal.api.facade.catalog import CatalogView
 from shoal.node.node import Node
 from shoal.node.services.catalog import Catalog
+from shoal.node.view.read_policy import Decision, Outcome, ReadState
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
 from shoal.protocol.catalog.service import Service, service_key
@@ -39,10 +40,11 @@ class CatalogHarness:
         node = SimpleNamespace(
             catalog=self.catalog,
             completeness=SimpleNamespace(
-                unreadable_reason="",
-                partial_reason=lambda _=None: "",
+                is_readable=True,
                 is_partial=False,
-                unlistable_reason=lambda _=None: "",
+                is_partial_in=lambda _: False,
+                state=lambda *_: ReadState(),
+                decide=lambda *_: Decision(Outcome.SERVE),
                 is_unconfirmed=lambda _: False,
             ),
             membership=self.membership,

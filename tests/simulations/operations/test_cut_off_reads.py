@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from shoal.node.view.read_policy import Api, Result
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow
@@ -253,5 +254,5 @@ async def test_late_change_fails_no_list(cluster, size):
     proxy = await form(cluster, size)
     proxy.node.peer_feed._await_facts(cluster["n1"].node.local.id)
     assert proxy.node.is_partial
-    assert not proxy.node.completeness.unlistable_reason()
+    assert not proxy.node.completeness.decide(Api.DIALECT, Result.LIST).error
     assert await list_statuses(proxy) == {200}

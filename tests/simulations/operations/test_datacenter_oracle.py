@@ -6,6 +6,7 @@ from shoal.api.facade.failover import Failover
 from shoal.api.facade.lookup import Lookup
 from shoal.api.facade.status import services
 from shoal.node.view.datacenters import PeerDatacenters
+from shoal.node.view.read_policy import ReadState
 from shoal.simulations.histories.history import History
 from shoal.simulations.histories.trial import HistoryTrial
 
@@ -35,7 +36,7 @@ def queries_never_return_home(patch):
 
 
 def queries_never_doubt(patch):
-    patch(Failover, "partial_reason", lambda *_: "")
+    patch(Failover, "state", lambda *_: ReadState())
 
 
 def every_datacenter_is_doubted(patch):

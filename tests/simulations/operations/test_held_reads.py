@@ -5,7 +5,7 @@ import trio
 
 from shoal.node.runtime.host import running_on
 from shoal.node.transport.connection import StreamConnection
-from shoal.node.view import completeness
+from shoal.node.view.read_policy import NOT_SYNCED, Api, Result
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow
@@ -79,7 +79,7 @@ async def test_reads_fail_when_the_load_stalls(cluster, monkeypatch):
     streams.is_stalled = True
     failures = {"dns": "SERVFAIL", "consul": 500, "nomad": 500, "native": 503}
     assert await read_everywhere(machine) == failures
-    assert machine.node.completeness.unreadable_reason == completeness.NOT_SYNCED
+    assert machine.node.completeness.decide(Api.NATIVE, Result.ORDINARY).error == NOT_SYNCED
     with trio.fail_after(0.5):  # on the simulated clock: later reads are not held
         assert await read_everywhere(machine) == failures
 
