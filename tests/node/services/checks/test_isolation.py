@@ -16,7 +16,9 @@ from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import CheckRunner
 from shoal.node.services.checks.script import check_script
 from shoal.node.services.checks.tcp import check_tcp
+from shoal.node.transport.http import lookups
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.definition import INTERVAL_MIN_S
 from tests.node.services.checks.sample import definition
 from tests.support.polling import until
 
@@ -24,10 +26,14 @@ WAIT_S = 20
 
 
 class NameServer:
-    """Stands in for the system's resolver. Names under `.test` hang until `respond`, and the others are local."""
+    """Stands in for the system's resolver. Names under `.test` hang until `respond`, and the others are local.
+
+    The next `losses` queries hang too, whatever their name.
+    """
 
     def __init__(self, monkeypatch):
         self.asked = []
+        self.losses = 0
         self._responds = threading.Event()
         self._resolve = socket.getaddrinfo
         monkeypatch.setattr(socket, "getaddrinfo", self._getaddrinfo)
@@ -40,7 +46,9 @@ class NameServer:
             return self._resolve(host, port, family, type, proto, flags)
         name = host.decode() if isinstance(host, bytes) else host
         self.asked.append(name)
-        if name.endswith(".test"):
+        is_lost = self.losses > 0
+        self.losses -= is_lost
+        if is_lost or name.endswith(".test"):
             self._responds.wait(WAIT_S)
         if name == "broken":
             raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
@@ -81,7 +89,37 @@ async def test_silent_name_server_fails_only_the_checks_that_need_it(name_server
             assert await trio.to_thread.run_sync(lambda: "a reload") == "a reload"
 
 
-async def test_runs_share_a_lookup_that_is_under_way(name_server):
+async def time_out_each_interval(clock, runs, addresses):
+    clock.rate = 1
+    for _ in range(runs):
+        await time_out(addresses)
+        clock.jump(INTERVAL_MIN_S)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("losses", [1, 2])
+async def test_lost_query_fails_only_its_own_run(name_server, mock_clock, losses):
+    async with listening() as port:
+        await time_out_each_interval(mock_clock, 20, [f"silent.test:{port}"])
+        name_server.losses = losses
+        await time_out_each_interval(mock_clock, losses, [f"db:{port}"])
+        await until(lambda: not name_server.losses, WAIT_S)
+        for _ in range(10):
+            assert (await check_tcp(definition(tcp=f"db:{port}", timeout_s=5))).status is CheckStatus.PASSING
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [1, 200])
+async def test_asking_a_silent_name_server_again_takes_few_threads(name_server, mock_clock, count):
+    async with listening() as port:
+        await time_out_each_interval(mock_clock, 10, [f"host{number}.test:{port}" for number in range(count)])
+        assert len(name_server.asked) <= min(count * lookups.LOOKUPS_PER_NAME_MAX, count + lookups.REPEATS_MAX)
+        for name in ("localhost", "in-etc-hosts"):
+            assert (await check_tcp(definition(tcp=f"{name}:{port}"))).status is CheckStatus.PASSING
+
+
+async def test_runs_share_a_lookup_that_is_under_way(name_server, monkeypatch):
+    monkeypatch.setattr(lookups, "OVERDUE_S", WAIT_S)  # however busy this machine is
     async with listening() as port, listening() as other_port:
         for _ in range(3):
             await time_out([f"db.test:{port}", f"db.test:{other_port}"])
