@@ -119,11 +119,18 @@ class ConnectionLimit:
     def evict(self) -> bool:
         """Close the connection idle longest, or else the one stalled longest. Return whether there was one."""
         found = [item for queue in (self._new, self._idle) if (item := self._oldest(queue))]
-        if not found and (sending := self._oldest(self._sending)) and trio.current_time() >= sending[1] + STALLED_S:
-            found = [sending]
-        if found:
-            self._close(min(found, key=lambda item: item[1])[0])
-        return bool(found)
+        if not found:
+            return self.evict_stalled()
+        self._close(min(found, key=lambda item: item[1])[0])
+        return True
+
+    def evict_stalled(self) -> bool:
+        """Close the connection whose client stopped reading first. Return whether there was one."""
+        sending = self._oldest(self._sending)
+        if sending is None or trio.current_time() < sending[1] + STALLED_S:
+            return False
+        self._close(sending[0])
+        return True
 
     def _oldest(self, queue: _Queue) -> tuple[Closable, float] | None:
         """Skip reserved connections, because closing one frees no capacity."""
@@ -175,7 +182,10 @@ class ConnectionLimit:
                     if now < since + timeout_s:
                         self._next_sweep = min(self._next_sweep, since + timeout_s)
                         break
-                    self._close(connection)
+                    if queue is self._idle and connection in self._sending:
+                        self.mark_idle(connection)  # Hypercorn's relay still has the end of the last response
+                    else:
+                        self._close(connection)
             with trio.move_on_at(self._next_sweep):
                 await self._sweep_sooner.wait()
 

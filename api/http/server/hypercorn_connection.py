@@ -10,7 +10,8 @@ import math
 import socket
 import sys
 import tempfile
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any, Final
 
@@ -47,6 +48,8 @@ STREAMS_MAX: Final = 256
 """Concurrent requests on one HTTP/2 connection. Go's client opens another connection beyond that."""
 STARTUP_S: Final = 0.1
 """A connection cannot be evicted for this long after its first bytes, while they make their way to the app."""
+HANDLERS_S: Final = 20.0
+"""How long running handlers may take to finish once their client has gone."""
 LARGE_PIECE_SIZE: Final = 64 << 10
 """Hypercorn copies what it is given, so a large body is passed to it in pieces."""
 
@@ -155,7 +158,7 @@ class HypercornConnection:
             finally:
                 inner.abort()
                 self.abort()
-            with trio.move_on_after(SEND_S):
+            with trio.move_on_after(HANDLERS_S):
                 await self._handlers_done.wait()
             nursery.cancel_scope.cancel()
 
@@ -169,10 +172,26 @@ class HypercornConnection:
             while data := await source.receive():
                 if source is self._transport:
                     self._record_input(len(data))
-                await target.send(memoryview(data), lambda: None)
+                    await target.send(memoryview(data), lambda: None)
+                else:
+                    with self._sending() as record_progress:
+                        await target.send(memoryview(data), record_progress)
                 del data  # the next read may take minutes
             await target.send_eof()
         self._relaying.deadline = min(self._relaying.deadline, trio.current_time() + LINGER_S)
+
+    @contextmanager
+    def _sending(self) -> Iterator[Callable[[], None]]:
+        """Tell the connection limit that output is waiting for the client. Yield a function that records progress."""
+        record_progress = partial(self._limit.record_progress, self)
+        record_progress()
+        self._sending_count += 1
+        try:
+            yield record_progress
+        finally:
+            self._sending_count -= 1
+            if not self._sending_count:  # the relay and several HTTP/2 responses may be sending at once
+                self._limit.end_sending(self)
 
     def _record_input(self, size: int) -> None:
         """Hypercorn keeps its latest read, and an incomplete head. It passes other input on, or rejects it."""
@@ -215,7 +234,10 @@ class HypercornConnection:
                     await _respond(send, HEAD_TOO_LARGE)
                 elif scope["type"] != "http" or scope["raw_path"] in SUPERVISED:
                     await self._app(scope, receive, send)
-                elif self._limit.is_reserved(self) or not slots.value:
+                elif self._limit.is_reserved(self):
+                    await _respond(send, OVERLOADED)
+                elif not slots.value:
+                    self._limit.evict_stalled()  # its slots are free by the time that the client retries
                     await _respond(send, OVERLOADED)
                 else:
                     async with slots:
@@ -250,23 +272,18 @@ class HypercornConnection:
         return self._inner.receive_size
 
     async def _send_in_chunks(self, send: Any, message: dict[str, Any]) -> None:
-        if len(body := message.get("body", b"")) > SMALL_PIECE_SIZE:
-            piece_size = self._choose_piece_size()
-            self._sending_count += 1
-            try:
+        with self._sending() as record_progress:
+            if len(body := message.get("body", b"")) > SMALL_PIECE_SIZE:
+                piece_size = self._choose_piece_size()
                 with self._account.claim_response(body):
                     for start in range(0, len(body), piece_size):
                         await yield_if_busy()
-                        self._limit.record_progress(self)
                         with trio.fail_after(SEND_S):
                             await send({**message, "body": body[start : start + piece_size], "more_body": True})
-            finally:
-                self._sending_count -= 1
-                if not self._sending_count:  # HTTP/2 sends several responses at a time
-                    self._limit.end_sending(self)
-            message = {**message, "body": b""}
-        with trio.fail_after(SEND_S):
-            await send(message)
+                        record_progress()
+                message = {**message, "body": b""}
+            with trio.fail_after(SEND_S):
+                await send(message)
 
 
 async def _respond(send: Any, response: Response) -> None:

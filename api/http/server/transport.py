@@ -16,8 +16,11 @@ import trio
 from shoal.node.runtime.scheduler import ScheduledStream, yield_if_busy
 
 RECEIVE_SIZE_MAX: Final = 64 << 10
-SEND_S: Final = 20.0
-"""A connection is closed if its client reads nothing for this long."""
+SEND_S: Final = 600.0
+"""A connection is closed if its client reads nothing for this long, which is also the longest wait of a blocking query.
+
+A person may be reading the response in a pager. The memory budget or the connection limit may close it sooner.
+"""
 HANDSHAKE_S: Final = 5.0
 CLOSE_S: Final = 1.0
 """The time allowed for a TLS alert or closing message."""

@@ -14,7 +14,6 @@ from trio.testing import wait_all_tasks_blocked
 from shoal.api.http.pipeline import GET
 from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls, serve
-from shoal.api.http.server.transport import SEND_S
 from shoal.api.http.upload import BODY_SIZE_MAX
 from shoal.protocol.address import Address
 from tests.api.http.slow_writes import SlowWrites
@@ -156,6 +155,20 @@ async def test_streams_count_against_the_limit_but_health_probes_do_not():
 
 
 @pytest.mark.slow
+async def test_stalled_streams_give_way_at_the_limit(monkeypatch):
+    monkeypatch.setattr("shoal.api.http.server.connection_limit.STALLED_S", 0.05)
+    app = make_app(MemoryNode())
+    add_routes(app, [("/large", GET, lambda _: Response(bytes(300_000)))])
+    async with serving(app, connections_max=2) as address, connect(address) as stalled, connect(address) as other:
+        for _ in range(2):
+            await stalled.send("GET", "/large")
+        await wait_all_tasks_blocked(0.1)
+        with trio.fail_after(10):
+            while (await other.fetch("GET", "/large")).status != 200:
+                await trio.sleep(0.1)
+
+
+@pytest.mark.slow
 async def test_large_responses_arrive_whole():
     app, body = make_app(MemoryNode()), bytes(range(256)) * 1_000
     add_routes(app, [("/large", GET, lambda _: Response(body))])
@@ -176,7 +189,7 @@ async def test_abandoned_download_does_not_delay_the_next_one(is_canceled):
         if is_canceled:
             await client.cancel(number)
         await wait_all_tasks_blocked(0.05)
-        with trio.fail_after(SEND_S / 2):
+        with trio.fail_after(10):
             assert (await client.fetch("GET", "/large")).body == body
 
 
@@ -193,7 +206,7 @@ async def test_disconnect_releases_the_connection(activity):
             await wait_all_tasks_blocked(0.05)
         await wait_all_tasks_blocked(0.05)
         writes.release.set()
-        with trio.fail_after(SEND_S / 2):
+        with trio.fail_after(10):
             while len(os.listdir("/dev/fd")) > len(before):  # noqa: PTH208
                 await trio.sleep(0.01)
     assert writes.finished == (activity == "write")
