@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from shoal.protocol.characters import is_printable
 from shoal.protocol.escape import truncate
+from shoal.protocol.url_mask import mask_if_url
 
 PORT_MAX = 65_535
 PORT_LENGTH_MAX = 5
@@ -100,7 +101,8 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
     host, port_text = _split(text.strip())
     if not host:
         raise ValueError(f"{_quote(text)} has no host")
-    if not is_printable(host) or any(char in host for char in " /@?#"):
+    resembles_url = any(char in text for char in "/@?#")
+    if resembles_url or not is_printable(host) or " " in host:
         raise ValueError(f"{_quote(text)} is not host:port")
     if not port_text:
         if default_port is None:
@@ -113,7 +115,7 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
 
 
 def _quote(text: str) -> str:
-    return repr(truncate(text, QUOTED_LENGTH_MAX))
+    return repr(truncate(mask_if_url(text, hide_path=True), QUOTED_LENGTH_MAX))
 
 
 def _split(text: str) -> tuple[str, str]:

@@ -13,7 +13,7 @@ from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.display import value_as_json
 from shoal.node.config.schema import Kind
 from shoal.node.process.log import FIELDS
-from shoal.node.runtime.url_mask import MASK
+from shoal.protocol.url_mask import MASK
 
 VERBATIM_LOGGERS: Final = frozenset(
     f"shoal.{name}"

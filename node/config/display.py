@@ -6,10 +6,10 @@ from typing import Any
 
 from shoal.node.config.schema import MANY, OFF, Kind
 from shoal.node.config.seed_source import mask_seed
-from shoal.node.runtime.url_mask import MASK, mask_url
 from shoal.protocol.address import AddressList, each_address
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
+from shoal.protocol.url_mask import MASK, mask_url
 
 
 def value_as_json(kind: Kind, value: object) -> Any:
@@ -50,7 +50,8 @@ def describe_definition(one: Service | CheckDefinition) -> str:
     """Summarize a service or check in a few words."""
     if isinstance(one, Service):
         return f"{one.name}, port {one.port}" if one.port else one.name
-    target = mask_url(one.http) or one.tcp or one.grpc or one.docker_container or "".join(one.args[:1])
+    address = mask_url(one.http or one.tcp or one.grpc)
+    target = address or one.docker_container or "".join(one.args[:1])
     return " ".join(filter(None, (one.kind.value, target or one.alias_service or one.alias_node)))
 
 
@@ -60,5 +61,7 @@ _MASKS: dict[str, Callable[[Any], Any]] = {
     "body": lambda _: MASK,
     "args": lambda args: [args[0], *[MASK] * (len(args) - 1)],
     "http": mask_url,
+    "tcp": mask_url,
+    "grpc": mask_url,
 }
 """Converters for the fields that are not shown verbatim."""

@@ -2,19 +2,21 @@
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from shoal.node.config.selector import Selector, parse_item, parse_selector
 from shoal.node.config.text import quote_value
-from shoal.node.runtime.url_mask import mask_url
+from shoal.protocol.url_mask import mask_if_url, mask_url
 
 SCRIPT_TIMEOUT_S = 300.0
 WEBHOOK_TIMEOUT_S = 10.0
 QUEUE_SIZE = 4_096
 
 _URL = re.compile(r"https?://", re.IGNORECASE)
+_SHELL_WORD = re.compile(r"""[^'"\s](?:\S*[^'"\s])?""")
+"""A word of a script, without the quotes around it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,8 +28,8 @@ class HandlerSpec:
     selector: Selector
     tags: tuple[tuple[str, str], ...] = ()
     """The exact tags required of the member that an event is about, or that sent it."""
-    script: str = ""
-    url: str = ""
+    script: str = field(default="", repr=False)
+    url: str = field(default="", repr=False)
     secret_file: Path | None = None
     format: str = "json"
     timeout_s: float = SCRIPT_TIMEOUT_S
@@ -37,8 +39,10 @@ class HandlerSpec:
 
     @property
     def target(self) -> str:
-        """The script, or the URL's scheme and host. The rest of a webhook's URL is often a secret."""
-        return self.script or mask_url(self.url, hide_path=True)
+        """The script with its URLs masked, or a webhook's scheme and host. The rest of that URL is often a secret."""
+        if self.script:
+            return _SHELL_WORD.sub(lambda word: mask_if_url(word[0]), self.script)
+        return mask_url(self.url, hide_path=True)
 
     @property
     def filter(self) -> str:
@@ -68,7 +72,7 @@ def parse_spec(text: str) -> HandlerSpec:
 def mask_spec(text: str) -> str:
     """Return a valid handler string as it may be shown, with the secret parts of a URL masked."""
     spec = parse_spec(text)
-    return text.removesuffix(spec.url) + spec.target if spec.url else text
+    return text.removesuffix(spec.url or spec.script) + spec.target
 
 
 def read_events(texts: Iterable[str]) -> tuple[Selector, dict[str, str]]:

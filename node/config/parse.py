@@ -42,6 +42,7 @@ from shoal.protocol.address import Address, AddressList, canonical_host, each_ad
 from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.escape import truncate
+from shoal.protocol.url_mask import mask_if_url
 from shoal.protocol.version import PROTOCOL
 from shoal.protocol.wire.statement import NAME_PATTERN, TAG_COUNT_MAX, check_display_name, check_name, check_tags
 
@@ -234,8 +235,9 @@ def _explain_tags_shape(tags: Any) -> str:
 
 
 def _quote_double(text: str) -> str:
-    shown = truncate(text, FOUND_LENGTH_MAX)
-    return '"..."' if resembles_secret(text) else f'"{shown}"'
+    if resembles_secret(text) or mask_if_url(text, hide_path=True) != text:
+        return '"..."'
+    return f'"{truncate(text, FOUND_LENGTH_MAX)}"'
 
 
 # --- one parser for each kind; they raise ValueError or MalformedMessage ---------------------------
@@ -395,7 +397,8 @@ def _read_ttl(value: float | str) -> float:
 def split_service_ttl(text: str) -> tuple[str, float]:
     """Parse "web=5s" or "web*=5s" as a lowercase name and seconds. Raises ValueError for anything else."""
     name, _, ttl = text.strip().rpartition("=")
-    if not name or "*" in name[:-1]:
+    is_url = "/" in name and "?" in name  # the error about the time would quote the last value in its query
+    if not name or "*" in name[:-1] or is_url:
         raise ValueError(f"{quote_value(text)} is not SERVICE=TIME or PREFIX*=TIME, such as web=5s")
     return name.strip().lower(), _read_ttl(ttl)
 

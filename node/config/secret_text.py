@@ -9,6 +9,7 @@ from stat import S_IROTH
 
 from shoal.node.process.regular_file import read_start
 from shoal.node.process.shell import quote_path
+from shoal.protocol.url_mask import mask_if_url
 
 SCAN_SIZE_MAX = 1024 * 1024
 HIDDEN = "<name hidden in case it is a secret>"
@@ -84,13 +85,24 @@ def hide_secrets(message: str, secrets: Iterable[str]) -> str:
     return "".join(pieces) + message[shown_from:]
 
 
+def mask_quoted_urls(message: str, arguments: Iterable[str]) -> str:
+    """Mask the URLs among a command's arguments in a message that may quote them, also as `repr` would."""
+    for argument in arguments:
+        value = argument.partition("=")[2] if argument.startswith("--") else argument
+        masked = mask_if_url(value)
+        if masked != value:
+            message = message.replace(value, masked).replace(repr(value), repr(masked))
+    return message
+
+
 def guard_path(given: Path | str, *, holds_secret: bool = False) -> Path:
     """Return a path that is safe to print, even if the user gave a secret instead of a file name.
 
     A password can have any form, so the name of a file that `holds_secret` needs an extension or a leading slash.
     """
     text = os.fspath(given)
-    is_doubtful = resembles_secret(text) or (holds_secret and not re.search(_FILE_NAME, text))
+    has_secret = resembles_secret(text) or mask_if_url(text) != text
+    is_doubtful = has_secret or (holds_secret and not re.search(_FILE_NAME, text))
     return path if is_doubtful and str(path := _DoubtfulPath(text)) == HIDDEN else Path(text)
 
 

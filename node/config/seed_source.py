@@ -9,6 +9,7 @@ import msgspec
 
 from shoal.node.config.text import BLANKS, quote_value, read_path, split_items, unquote
 from shoal.protocol.address import Address, parse_address
+from shoal.protocol.url_mask import mask_if_url
 
 DNS_PORT = 53
 COMMAND_LENGTH_MAX = 8_192
@@ -50,7 +51,7 @@ def split_seeds(text: str) -> list[str]:
 
 def mask_seed(seed: str) -> str:
     """Return a seed as it may be shown in the log and in responses."""
-    return str(SeedCommand(seed.removeprefix("exec:").strip())) if _COMMAND.match(seed) else seed
+    return str(SeedCommand(seed.removeprefix("exec:").strip())) if _COMMAND.match(seed) else mask_if_url(seed)
 
 
 def _read_command(script: str) -> SeedCommand:

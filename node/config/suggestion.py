@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable
 
 from shoal.protocol.escape import truncate
+from shoal.protocol.url_mask import mask_if_url
 
 SIMILARITY_MIN = 0.75
 """A difflib ratio that allows one wrong ("joim") or missing ("nme") letter in four."""
@@ -17,7 +18,7 @@ SUGGESTIONS_MAX = 2
 
 def describe_unknown(what: str, word: str, known: Iterable[str]) -> str:
     """Return the error message for an unknown word, with a suggestion if there is one."""
-    shown = truncate(word, WORD_LENGTH_MAX)
+    shown = truncate(mask_if_url(word, hide_path=True), WORD_LENGTH_MAX)
     return f"unknown {what} {shown!r}{suggest(word, known)}"
 
 

@@ -12,8 +12,8 @@ from datetime import date, time
 from pathlib import Path
 
 from shoal.node.config.secret_text import guard_path, resembles_secret
-from shoal.node.runtime.url_mask import mask_url
 from shoal.protocol.escape import truncate
+from shoal.protocol.url_mask import mask_if_url
 
 PATH_LENGTH_MAX = 4096
 FILE_NAME_LENGTH_MAX = 255
@@ -30,8 +30,8 @@ _SEVERAL_TAGS = re.compile(r"[\w.-]*+(?:[,; ] ?\w[\w.-]*+=[\w.-]++)++")
 """A value such as `web,zone=a`, which may be meant as the rest of a list of tags."""
 _COMMENT = re.compile(r"\s#\s")
 _CONTROL = re.compile(r"[\x00-\x1f]")
-_QUOTED_URL = re.compile(r"""(?:(?<=:)//|(?<=http:)/|(?<=https:)/)(?:[^'"]|['"](?![,:\]})]|$))*""")
-"""A URL in a `repr`, from its slashes to the quote that ends the string."""
+_STRING = re.compile(r"""(['"])((?:\\.|(?!\1).)*+)\1""")
+"""A string in a `repr`: its quote, and its content."""
 
 
 def quote_value(value: object) -> str:
@@ -44,8 +44,13 @@ def quote_value(value: object) -> str:
         return "a huge number"
     if resembles_secret(shown.lstrip("[b'\"")):
         return "a value that looks like a secret"
-    shown = _QUOTED_URL.sub(lambda url: mask_url(url[0], hide_path=True), shown)
+    shown = _STRING.sub(_mask_string, shown)
     return truncate(shown, FOUND_LENGTH_MAX)
+
+
+def _mask_string(found: re.Match[str]) -> str:
+    quote, content = found.groups()
+    return quote + mask_if_url(content, hide_path=True) + quote
 
 
 def unquote(text: str) -> str:

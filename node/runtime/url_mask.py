@@ -1,23 +1,20 @@
-"""The one rule for showing a URL that may hold a secret.
+"""Masks the secrets of a URL in text that may quote them.
 
-A check's output goes to every member, and from there to webhooks. It names the URL, which may be
-`https://KEY@host/health?token=KEY`, and it quotes the response, which may say `Cannot GET /health?token=KEY`.
+A check's output goes to every member, and from there to webhooks. Its URL may be `https://KEY@host/health?token=KEY`,
+and it quotes the response, which may say `Cannot GET /health?token=KEY` or `bad token KEY`.
 
-`mask_url` replaces the credentials, the query and the fragment of a URL with `***`. A webhook's path is often its only
-secret, so `hide_path` masks that too. `UrlSecrets` masks the same parts in other text.
-
-A URL is most likely to appear in a message when it is malformed, so this module accepts any text, and masks too much
-when in doubt.
+The whole query is always masked. A single value in it is masked only if its name or its form suggests a secret, because
+the page for `?service=payment-gateway` is likely to name that service. `protocol.url_mask` masks the URL itself.
 """
 
 import re
 from base64 import b64encode
 from collections.abc import Iterator
 from html import escape
-from typing import Final, NamedTuple
+from typing import Final
 from urllib.parse import quote, unquote, unquote_to_bytes
 
-MASK: Final = "***"
+from shoal.protocol.url_mask import MASK, UrlParts, split_url
 
 TOKEN_LENGTH_MIN: Final = 12
 """A shorter part of a URL is taken for an ordinary word, unless it is a password or its name says that it is secret."""
@@ -26,36 +23,19 @@ PASSWORD_LENGTH_MIN: Final = 4
 PARTS_MAX: Final = 64
 """Parameters and path segments that are looked for on their own. A server can redirect to a URL with thousands."""
 
-_SCHEME: Final = re.compile(r"\s*+(?:[\w+.-]*+:)?//")
-_AUTHORITY: Final = re.compile(r"[^/?#]*")
-_BEFORE_QUERY: Final = re.compile(r"[^?#]*")
-_HOST_PORT: Final = re.compile(r"(\[.*\]|[^:]*)(?::[0-9]*)?")
-_SECRET_NAME: Final = re.compile(r"(?:token|key|secret|pass|passwd|password|pwd|auth|sig|signature)\Z", re.IGNORECASE)
-
-
-class _Parts(NamedTuple):
-    scheme: str
-    """With its colon and slashes."""
-    userinfo: str
-    host: str
-    """With its port. Empty if it cannot be told from the secrets."""
-    path: str
-    query: str
-    """The query and the fragment, from the first `?` or `#`."""
-
-
-def mask_url(text: str, *, hide_path: bool = False) -> str:
-    """Return a URL as it may be shown. With `hide_path`, only its scheme and host remain."""
-    scheme, userinfo, host, path, query = _split(text)
-    # After a slash, an at sign may as well be in the path, and the supposed host a part of the secret.
-    if userinfo and (not host or (hide_path and "/" in userinfo)):
-        return scheme + MASK
-    if hide_path:
-        has_more = path.strip("/") or query[1:]
-        return f"{scheme}{host}/{MASK}" if has_more else scheme + host
-    shown_userinfo = f"{MASK}@" if userinfo else ""
-    shown_query = query[0] + MASK if query[1:] else query
-    return scheme + shown_userinfo + host + path + shown_query
+_SECRET_TERMS: Final = (
+    "token", "key", "secret", "pass", "passwd", "password", "passphrase", "pwd", "auth", "sig", "signature",
+    "credential", "credentials",
+)  # fmt: skip
+"""Names often run words together, as in `apikey` and `dbpass`, so these also count inside a word."""
+_LOOKALIKES: Final = re.compile(r"bypass|compass|monkey")
+"""Ordinary words that end in one of `_SECRET_TERMS`."""
+_SWITCHES: Final = frozenset({"true", "false", "none", "null", "enabled", "disabled"})
+"""Values that are no secret under any name, as in `auth=false`."""
+_SEPARATOR: Final = re.compile(r"[-_.,:/+ ]|(?<=[a-z]{3})(?=[A-Z][a-z]{2})")
+"""Punctuation, or the start of a word in CamelCase."""
+_WORD: Final = re.compile(r"(?:[A-Za-z][a-z]{0,14})?[0-9]{0,2}")
+"""Such as `gateway`, `v2` or `01`. A random token has longer runs, or mixes cases and digits."""
 
 
 class UrlSecrets:
@@ -65,7 +45,7 @@ class UrlSecrets:
     """
 
     def __init__(self, *urls: str, hide_path: bool = False) -> None:
-        secrets = {secret for url in urls for secret in _find_secrets(_split(url), hide_path)}
+        secrets = {secret for url in urls for secret in _find_secrets(split_url(url), hide_path)}
         self._spellings = {_encode(spelling) for secret in secrets for spelling in _spell(secret)}
         self.size_max = max(map(len, self._spellings), default=0)
         """The size of the longest secret, in bytes."""
@@ -96,43 +76,7 @@ class UrlSecrets:
                 yield start + spelling.startswith((b"?", b"#")), end - spelling.endswith(b"@")
 
 
-def _split(text: str) -> _Parts:
-    """Split any text like a URL."""
-    scheme = _prefix(_SCHEME, text)
-    rest = text[len(scheme) :]
-    userinfo_end = _find_userinfo_end(rest)
-    userinfo = rest[:userinfo_end]
-    if "?" in userinfo or "#" in userinfo:  # what follows the at sign is either the host or more of the query
-        return _Parts(scheme, userinfo, "", "", "?" + rest[userinfo_end:])
-    rest = rest[userinfo_end:]
-    host = _prefix(_AUTHORITY, rest)
-    path = _prefix(_BEFORE_QUERY, rest[len(host) :])
-    return _Parts(scheme, userinfo.removesuffix("@"), host, path, rest[len(host) + len(path) :])
-
-
-def _find_userinfo_end(rest: str) -> int:
-    """Return the index after the at sign that ends the credentials, or 0 if there are none.
-
-    By the standard, the first `/`, `?` or `#` ends the host. However, people paste passwords with these characters
-    unescaped, as in `http://me:pa/ss@host`, so a later at sign counts unless the host is clearly a host.
-    """
-    authority = _prefix(_AUTHORITY, rest)
-    standard_end = authority.rfind("@") + 1
-    address = _HOST_PORT.fullmatch(authority[standard_end:])
-    if address is None:
-        return rest.rfind("@") + 1
-    if "." in address[1] or address[1].startswith("[") or address[1] == "localhost":
-        return standard_end
-    has_path = rest.startswith("/", len(authority))
-    return (_prefix(_BEFORE_QUERY, rest) if has_path else rest).rfind("@") + 1
-
-
-def _prefix(pattern: re.Pattern[str], text: str) -> str:
-    match = pattern.match(text)
-    return match[0] if match else ""
-
-
-def _find_secrets(parts: _Parts, hide_path: bool) -> set[str]:
+def _find_secrets(parts: UrlParts, hide_path: bool) -> set[str]:
     """Return the strings that must not be shown."""
     query, mark, fragment = parts.query.partition("#")
     passwords = []
@@ -140,9 +84,10 @@ def _find_secrets(parts: _Parts, hide_path: bool) -> set[str]:
     secrets = {query, mark + fragment}
     for parameter in query[1:].split("&")[:PARTS_MAX]:
         name, _, value = parameter.partition("=")
-        maybe_tokens.append(value or name)
-        if _SECRET_NAME.search(name):
+        if _is_password(name, value):
             passwords.append(value)
+        if not _is_ordinary(name, value):
+            maybe_tokens.append(value or name)
     if parts.userinfo:
         user, _, password = parts.userinfo.partition(":")
         passwords.append(password or user)
@@ -150,7 +95,7 @@ def _find_secrets(parts: _Parts, hide_path: bool) -> set[str]:
         basic = b64encode(unquote_to_bytes(_encode(f"{user}:{password}"))).decode()
         secrets |= {basic, f"{parts.userinfo}@"}
         # After an unescaped slash, the start of the credentials is dialed as the host, and appears in the error.
-        if (before_slash := _prefix(_AUTHORITY, parts.userinfo)) != parts.userinfo:
+        if (before_slash := re.split("[/?#]", parts.userinfo)[0]) != parts.userinfo:
             passwords += re.split("[:@]", before_slash)[-2:]
     if hide_path:
         secrets |= {parts.path, query[1:], *passwords}
@@ -158,6 +103,25 @@ def _find_secrets(parts: _Parts, hide_path: bool) -> set[str]:
     secrets |= {password for password in passwords if len(password) >= PASSWORD_LENGTH_MIN}
     secrets |= {token for token in maybe_tokens if len(token) >= TOKEN_LENGTH_MIN}
     return secrets - {"", "/", "?", "#"}
+
+
+def _is_password(name: str, value: str) -> bool:
+    """Return whether the name of a parameter says that its value is secret."""
+    return _normalize(name).endswith(_SECRET_TERMS) and value.lower() not in _SWITCHES
+
+
+def _is_ordinary(name: str, value: str) -> bool:
+    """Return whether a parameter's value consists of words, and its name does not hint at a secret."""
+    normalized = _normalize(name)
+    if any(term in normalized for term in _SECRET_TERMS):
+        return False
+    words = _SEPARATOR.split(unquote(value))
+    return value[:1].isalpha() and all(map(_WORD.fullmatch, words))
+
+
+def _normalize(name: str) -> str:
+    """Return a parameter's name in lowercase, without the words that only look like secret terms."""
+    return _LOOKALIKES.sub("", name.lower())
 
 
 def _spell(secret: str) -> set[str]:

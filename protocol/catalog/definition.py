@@ -1,7 +1,7 @@
 """Check definitions and their validation. `check` has the state that is published."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Self
 
 from shoal.protocol.catalog.bounds import KEPT_OUTPUT_SIZE_MAX
@@ -40,8 +40,8 @@ class CheckDefinition:
     interval_s: float = 0.0
     timeout_s: float = 0.0
     """Defaults to 10 s for network checks and 30 s for programs. It may exceed the interval."""
-    http: str = ""
-    """URL."""
+    http: str = field(default="", repr=False)
+    """URL. It may contain credentials, so `repr` omits it."""
     method: str = "GET"
     headers: tuple[tuple[str, tuple[str, ...]], ...] = ()
     tls_skip_verify: bool = False

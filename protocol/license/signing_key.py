@@ -20,6 +20,7 @@ from nacl.bindings import crypto_sign, crypto_sign_seed_keypair
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import SEED_SIZE, Entropy, exchange_key
+from shoal.protocol.url_mask import mask_if_url
 from shoal.protocol.wire.statement import SIGNATURE_SIZE
 
 SIGNING_KEY_FILE_SIZE_MAX: Final = 4_096
@@ -99,8 +100,9 @@ def parse_public_key(text: str) -> bytes:
         InvalidRequest: the text is not the canonical base64 of a valid Ed25519 public key.
     """
     if not _PUBLIC_KEY_TEXT.match(text):
+        shown = mask_if_url(text, hide_path=True)[:48]
         raise InvalidRequest(
-            f"{text[:48]!r} is not a public key: expected {PUBLIC_KEY_SIZE} bytes in base64 (44 characters)"
+            f"{shown!r} is not a public key: expected {PUBLIC_KEY_SIZE} bytes in base64 (44 characters)"
         )
     public_key = b64decode(text)
     if format_public_key(public_key) != text:

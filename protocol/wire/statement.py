@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 from shoal.protocol.address import PORT_MAX, Address
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import ClusterId, MemberId
+from shoal.protocol.url_mask import mask_if_url
 from shoal.protocol.version import ProtocolRange
 from shoal.protocol.wire.fact import FACT_SIZE_MAX, KIND_FACT, Fact, read_fact
 from shoal.protocol.wire.field import (
@@ -368,8 +369,9 @@ def check_name(name: object) -> str:
     if not isinstance(name, str):
         raise MalformedMessage("name must be a string")
     if not NAME_PATTERN.match(name):
+        shown = mask_if_url(name, hide_path=True)[:80]
         raise MalformedMessage(
-            f"invalid member name {name[:80]!r}: must be 1 to {NAME_LENGTH_MAX} letters, digits, '.', '_' or '-', "
+            f"invalid member name {shown!r}: must be 1 to {NAME_LENGTH_MAX} letters, digits, '.', '_' or '-', "
             "beginning with a letter or digit"
         )
     return name

@@ -164,7 +164,7 @@ def _load(flags: Mapping[str, Any]) -> tuple[Config, tuple["HandlerSpec", ...]]:
 
 
 def _describe(spec: "HandlerSpec") -> dict[str, object]:
-    target = {"script": spec.script} if spec.script else {"url": spec.target, "format": spec.format}
+    target = {"script": spec.target} if spec.script else {"url": spec.target, "format": spec.format}
     return {
         "name": spec.name,
         "events": list(map(str, spec.selector.items)),

@@ -16,6 +16,7 @@ from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
 from shoal.client.error import ClientError, RefusedError
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.escape import escape
+from shoal.protocol.url_mask import mask_url
 
 CHECK_INTERVAL = "5s"
 
@@ -85,7 +86,8 @@ def _read_flags(**flags: Any) -> dict[str, Any]:
             raise click.BadParameter("must be greater than 0", param_hint=f"--{name.replace('_', '-')}")
     for url in flags["check_http"]:
         if not url.lower().startswith(("http://", "https://")):
-            raise click.BadParameter(f"{url!r} does not start with http:// or https://", param_hint="--check-http")
+            message = f"{mask_url(url)!r} does not start with http:// or https://"
+            raise click.BadParameter(message, param_hint="--check-http")
     if ":" in (address := flags["address"]):
         try:
             IPv6Address(address)

@@ -127,14 +127,15 @@ class Failure(click.ClickException):
 
 @contextmanager
 def _hiding_secrets(arguments: Sequence[str]) -> Iterator[None]:
-    """Keep the tokens and keys of a command line out of its error message, which often ends up in a log."""
+    """Keep the tokens, keys and passwords of a command line out of its error message, which often ends up in a log."""
     try:
         yield
     except click.ClickException as error:
-        from shoal.node.config.secret_text import find_secrets, hide_secrets
+        from shoal.node.config.secret_text import find_secrets, hide_secrets, mask_quoted_urls
 
         message = error.format_message()
-        hidden = hide_secrets(message, (secret for argument in arguments for secret in find_secrets(argument)))
+        hidden = mask_quoted_urls(message, arguments)
+        hidden = hide_secrets(hidden, (secret for argument in arguments for secret in find_secrets(argument)))
         if hidden == message:
             raise
         if isinstance(error, click.UsageError):

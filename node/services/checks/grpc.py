@@ -27,6 +27,7 @@ from shoal.node.transport.http.throttle import READ_SIZE, RECEIVED_MAX, ReadThro
 from shoal.node.transport.http.tls import HTTP2, SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.url_mask import mask_url
 
 SLICE_SIZE: Final = 256
 """Bytes passed to h2 without yielding: after many settings, a single 9-byte frame can cost it a millisecond."""
@@ -90,7 +91,7 @@ async def check_grpc(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -
         return CheckResult(CheckStatus.CRITICAL, str(error), error.reason)
     if status != SERVING:
         return critical(UNHEALTHY)
-    return CheckResult(CheckStatus.PASSING, f"gRPC check {target}: success")
+    return CheckResult(CheckStatus.PASSING, f"gRPC check {mask_url(target)}: success")
 
 
 async def _call(definition: CheckDefinition, address: str, service: str, tls: ClientTls) -> int:

@@ -3,7 +3,7 @@
 The body is read until it ends or the check times out, and the output ends with its last 4,096 bytes.
 """
 
-from shoal.node.runtime.url_mask import UrlSecrets, mask_url
+from shoal.node.runtime.url_mask import UrlSecrets
 from shoal.node.services.checks.result import CheckResult, Tail, timeout_of
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.fetch import Fetch
@@ -13,6 +13,7 @@ from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.url_mask import mask_url
 
 USER_AGENT = "Consul Health Check"
 """Services use it to recognize checks and leave them out of their logs."""

@@ -11,7 +11,6 @@ import trio
 
 from shoal.node.runtime.http_parser import h11
 from shoal.node.runtime.scheduler import yield_if_busy
-from shoal.node.runtime.url_mask import mask_url
 from shoal.node.transport.http.response_head import HEAD_SIZE_MAX, HttpError, ResponseHead
 from shoal.node.transport.http.throttle import (
     PAGE_READ_SIZE,
@@ -22,6 +21,7 @@ from shoal.node.transport.http.throttle import (
     ReadThrottle,
 )
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.url_mask import mask_url
 
 HEAD_READ_SIZE = 64 << 10
 """At the throttled rate, the largest head takes about three seconds to read."""

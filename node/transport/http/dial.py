@@ -17,6 +17,7 @@ from shoal.node.process.inherited import close_in_children
 from shoal.node.transport.http.lookups import isolated_lookups
 from shoal.protocol.address import PORT_MAX, format_host_port
 from shoal.protocol.error import first_error
+from shoal.protocol.url_mask import mask_url
 
 LOOPBACK: Final = ("127.0.0.1", "::1")
 """Tried in this order if the host is empty."""
@@ -85,8 +86,9 @@ def reason_of(error: BaseException) -> str:
 def split_address(text: str) -> tuple[str, str]:
     """Split `host:port` or `[host]:port`, like Go's net.SplitHostPort. Raises ValueError for anything else."""
     match = _ADDRESS.fullmatch(text)
-    if match is None:
-        raise ValueError(f"address {text}: expected host:port, or [host]:port for IPv6")
+    shown = mask_url(text)
+    if match is None or shown != text:  # later errors would quote a URL's secrets as the host or the port
+        raise ValueError(f"address {shown}: expected host:port, or [host]:port for IPv6")
     return match[1] or match[2] or "", match[3]
 
 

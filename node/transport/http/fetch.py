@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 import trio
 
 from shoal.node.runtime.scheduler import yield_if_busy
-from shoal.node.runtime.url_mask import MASK, mask_url
 from shoal.node.transport.http.client import HttpClient, encode_request
 from shoal.node.transport.http.dial import (
     NAME_LENGTH_MAX,
@@ -28,6 +27,7 @@ from shoal.node.transport.http.response_head import HttpError, ResponseHead
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.url_mask import MASK, mask_url
 
 ACCEPT = "text/plain, text/*, */*"
 REDIRECTS_MAX = 10

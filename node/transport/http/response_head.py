@@ -10,8 +10,8 @@ import re
 from http import HTTPStatus
 from typing import Final, Self
 
-from shoal.node.runtime.url_mask import mask_url
 from shoal.protocol.catalog.text import quote
+from shoal.protocol.url_mask import mask_url
 
 HEAD_SIZE_MAX: Final = 10 << 20
 LINE_SIZE_MAX: Final = 64 << 10

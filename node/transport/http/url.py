@@ -11,6 +11,7 @@ from typing import Final, Self
 from urllib.parse import quote, unquote, unquote_to_bytes, urlsplit
 
 from shoal.node.transport.http.dial import encode_host, join_address
+from shoal.protocol.url_mask import mask_url
 
 DEFAULT_PORTS: Final = {"http": "80", "https": "443", "socks5": "1080"}
 
@@ -98,6 +99,9 @@ class Url:
         """The URL with its credentials."""
         userinfo = "" if self.userinfo is None else f"{self.userinfo}@"
         return f"{self.scheme}://{userinfo}{self.host}{self.target}"
+
+    def __repr__(self) -> str:
+        return f"Url({mask_url(self.unmasked, hide_path=True)!r})"
 
     def __str__(self) -> str:
         """Return the URL without its credentials. The query may still be secret, so show it with `mask_url`."""

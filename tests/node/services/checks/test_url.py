@@ -9,10 +9,10 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.node.runtime.url_mask import mask_url
 from shoal.node.services.checks.http import check_http
 from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.url_mask import mask_url
 from tests.node.services.checks.sample import answer_with, definition, serving
 
 SENT = [
