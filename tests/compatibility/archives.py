@@ -1,10 +1,26 @@
-"""Unpacks the stored data of releases."""
+"""Unpacks the stored data of releases, and prepares the clock and the ports for an agent that opens it."""
 
 import json
+import socket
+import sys
 import tarfile
+import time
+from contextlib import ExitStack, contextmanager
 
 from shoal.simulations.processes.agent_process import run_shoal
 from tests.compatibility.recordings import RELEASED
+from tests.compatibility.write_member import ADDRESSES
+from tests.support.polling import wait_until
+
+DOWNTIME_S = 60
+SHOAL_IN_THE_PAST = """
+import time
+time_ns = time.time_ns
+time.time_ns = lambda: time_ns() - {age_s} * 10**9
+time.time = lambda: time.time_ns() / 10**9
+from shoal.cli import main
+main()
+"""
 
 
 def unpack(release, source, agent, directory):
@@ -22,6 +38,33 @@ def unpack(release, source, agent, directory):
     else:
         (directory / "n1").rename(agent.data_dir)
     return json.loads((directory / "expected.json").read_text())
+
+
+@contextmanager
+def silent_peers(*more):
+    """Bind the stored peers' ports, so that the agent dials no other program. Concurrent test runs take turns."""
+
+    def try_bind(held, address):
+        host, port = address.split(":")
+        try:
+            held.bind((host, int(port)))
+        except OSError:
+            return False
+        return True
+
+    with ExitStack() as stack:
+        for name in ("issuer", "crashed", "retired", *more):
+            for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
+                held, address = stack.enter_context(socket.socket(type=kind)), ADDRESSES[name]
+                held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # for TIME_WAIT
+                wait_until(f"{address} is free", lambda held=held, address=address: try_bind(held, address), 120)
+        yield
+
+
+def set_clock_back(agent, killed_at):
+    """Make the archive a minute old by the agent's clock."""
+    age_s = round(time.time() - killed_at - DOWNTIME_S)
+    agent.command = (sys.executable, "-c", SHOAL_IN_THE_PAST.format(age_s=age_s))
 
 
 def without_new_fields(now, before, depth=0):

@@ -380,10 +380,12 @@ class Agent:
             raise RuntimeError(errors.read_text())
         return self.listening
 
-    def request(self, listener: str, method: str, target: str, body: Any = None) -> tuple[int, list[str], str]:
-        """Send a request with the admin token; return the status, the header names and the body."""
+    def request(
+        self, listener: str, method: str, target: str, body: Any = None, *, token: str = ""
+    ) -> tuple[int, list[str], str]:
+        """Send a request, by default with the admin token; return the status, the header names and the body."""
         address = self.listening["http" if listener == "http" else "consul_http"].removeprefix("http://")
-        token = Path(self.name, "admin.token").read_text().strip()
+        token = token or Path(self.name, "admin.token").read_text().strip()
         connection = http.client.HTTPConnection(address, timeout=TIMEOUT_S)
         try:
             headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}

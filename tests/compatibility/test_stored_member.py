@@ -3,10 +3,7 @@
 `write_member`, `write_tls`, `write_catalog`, `write_records` and `write_endings` describe the archives.
 """
 
-import socket
-import sys
-import time
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, suppress
 
 import pytest
 
@@ -15,7 +12,7 @@ from shoal.client import Client, ClientError
 from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import OFF, AgentProcess, run_shoal
 from shoal.simulations.processes.cluster import Cluster
-from tests.compatibility.archives import unpack, without_new_fields
+from tests.compatibility.archives import set_clock_back, silent_peers, unpack, without_new_fields
 from tests.compatibility.write_catalog import DATACENTERS, catalog, external_instances, lost_services
 from tests.compatibility.write_endings import lost_at, stored_endings, stored_guesses
 from tests.compatibility.write_member import (
@@ -35,20 +32,11 @@ from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-DOWNTIME_S = 60
 FORGOTTEN_S = 3_600
 """After this long, no node lists a failed ephemeral member, so only the records describe its losses."""
 EXCUSED_S = 600
 """After this long, failed ephemeral members are forgotten too, but maintenance still excuses a failure."""
 RENEWAL_DUE_S = 16 * 86_400
-SHOAL_IN_THE_PAST = """
-import time
-time_ns = time.time_ns
-time.time_ns = lambda: time_ns() - {age_s} * 10**9
-time.time = lambda: time.time_ns() / 10**9
-from shoal.cli import main
-main()
-"""
 
 
 def from_both_sources(releases, ci_count):
@@ -60,33 +48,6 @@ def from_both_sources(releases, ci_count):
     directories = long_except_last(ci_count, [(release, "data directory") for release in releases])
     backups = long_except_last(1, [(release, "backup") for release in releases])
     return pytest.mark.parametrize(("release", "source"), [*directories, *backups])
-
-
-@contextmanager
-def silent_peers(*more):
-    """Bind the stored peers' ports, so that the agent dials no other program. Concurrent test runs take turns."""
-
-    def try_bind(held, address):
-        host, port = address.split(":")
-        try:
-            held.bind((host, int(port)))
-        except OSError:
-            return False
-        return True
-
-    with ExitStack() as stack:
-        for name in ("issuer", "crashed", "retired", *more):
-            for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
-                held, address = stack.enter_context(socket.socket(type=kind)), ADDRESSES[name]
-                held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)  # for TIME_WAIT
-                wait_until(f"{address} is free", lambda held=held, address=address: try_bind(held, address), 120)
-        yield
-
-
-def set_clock_back(agent, killed_at):
-    """Make the archive a minute old by the agent's clock."""
-    age_s = round(time.time() - killed_at - DOWNTIME_S)
-    agent.command = (sys.executable, "-c", SHOAL_IN_THE_PAST.format(age_s=age_s))
 
 
 def check_members(agent, expected):

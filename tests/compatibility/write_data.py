@@ -76,9 +76,9 @@ def stored_state(get: Callable[[str], Any]) -> dict[str, Any]:
     }
 
 
-def call(agent: Agent, method: str, target: str, body: Any = None) -> Any:
+def call(agent: Agent, method: str, target: str, body: Any = None, *, token: str = "") -> Any:
     """Send a request that has to succeed; return its JSON."""
-    status, _, text = agent.request("consul", method, target, body)
+    status, _, text = agent.request("consul", method, target, body, token=token)
     if status >= 300:
         raise RuntimeError(f"{method} {target}: {status} {text}")
     return json.loads(text or "null")
