@@ -255,7 +255,7 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "Gossip address of a member to join through, or a DNS name for several. Unreachable addresses are retried, "
         f"and names are resolved on each attempt. The default port is {DEFAULT_GOSSIP_PORT}, regardless of --bind. "
         "srv+NAME reads the addresses from SRV records, file:PATH from a file, and exec:COMMAND from the output of a "
-        "shell command. Repeatable.")] = ()
+        "shell command. Repeatable.")] = field(default=(), repr=False)
     join_required: Annotated[bool, Setting(Kind.FLAG, Group.JOINING,
         "After each start, stay unready until another member responds, unless the seeds lead only to this node. For "
         "seeds that list only running nodes, such as a Kubernetes headless Service.")] = False
@@ -360,7 +360,7 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
     event_handlers: Annotated[tuple[str, ...], Setting(Kind.HANDLERS, Group.MONITORING,
         "Shell command or URL that the agent runs for events, as [FILTER=]SCRIPT, for example "
         "user:deploy=./deploy.sh. Repeatable; in the variable, write one per line. See `shoal handlers`.",
-        flag_name="event_handler", is_reloaded=True)] = ()
+        flag_name="event_handler", is_reloaded=True)] = field(default=(), repr=False)
     journal_max_age: Annotated[float, Setting(Kind.DURATION, Group.MONITORING,
         "How long to keep the entries that `shoal history` shows.", "7d", is_reloaded=True)] = 7 * DAY_S
     """Seconds."""
@@ -422,8 +422,8 @@ class Config:  # noqa: PLW1641 (the dataclass adds __hash__)
         "the host timeout")] = None
     """Seconds. None treats a broken link like a dead host."""
     isolation_grace: Annotated[float | None, Setting(Kind.GRACE, Group.DETECTION,
-        "How long a node that is alone for no known reason fails lists of services, so that a load balancer keeps its "
-        "routes. It gets no new ones during that time. 0 fails over at once.",
+        "How long a node that is alone for no known reason fails lists and empty lookups in Consul's and Nomad's APIs, "
+        "so that a load balancer keeps its routes. It gets no new ones during that time. 0 fails over at once.",
         "45s; 225s with --profile wan", is_long=True)] = None
     """Seconds. None selects the profile's default."""
     stop_grace: Annotated[float, Setting(Kind.GRACE, Group.LIFECYCLE,

@@ -76,7 +76,7 @@ class Completeness:
         is_exiting = self._context.standing.is_exiting
         if self.view is View.COMPLETE and self.guard.overall is Guard.OFF and not is_exiting:
             return _CERTAIN
-        return ReadState(self._knowledge(datacenters), self.guard.of(datacenters), bool(self.lookup_wait_s))
+        return ReadState(self._knowledge(datacenters), self.guard.of(datacenters, self.view), bool(self.lookup_wait_s))
 
     def _knowledge(self, datacenters: tuple[str, ...]) -> Knowledge:
         if self._context.standing.is_exiting:

@@ -10,7 +10,7 @@ in doubt. A node that has not found its cluster trusts none, because it does not
 
 from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import GONE, PRESENT, SILENT, PeerTable, View
+from shoal.protocol.swim.peer_table import GONE, PRESENT, PeerTable, View
 from shoal.protocol.ulid import MemberId
 
 
@@ -50,9 +50,7 @@ class PeerDatacenters:
         # have newer external nodes of this datacenter, so no empty result is trusted until the usual wait is over.
         if peers.is_released_early(now):
             return frozenset()
-        # An isolated node hears nothing from the peers that still await their verdict, either.
-        doubted_states = (*PRESENT, SILENT) if view is View.ISOLATED else peers.doubted_states
-        doubted = set(map(self._names.get, peers.ids(*doubted_states)))
+        doubted = set(map(self._names.get, peers.missed_in(view)))
         # A doubted peer whose datacenter is unknown could be in any of them.
         if None in doubted:
             return frozenset()

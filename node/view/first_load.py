@@ -3,15 +3,18 @@
 A starting node holds reads only briefly. Suppose that A restarts, and has B's services but not yet C's when that time
 is up. A lookup of B's services can be served, but a list of all services would cost the routes to C.
 
-A *load* therefore lasts until no such member is awaited. One member that cannot deliver its services must not block
-the routes to all others, so the load ends `LOAD_WAIT_S_MAX` after the node has found the members, at the latest.
+A *load* therefore lasts while the node awaits a member that is alive, or whose announced restart is not overdue. One
+member that cannot deliver its services must not block the routes to all others, so the load ends `LOAD_WAIT_S_MAX`
+after the node has found the members, at the latest.
 """
 
 from enum import Enum, auto
 from math import inf
 
 from shoal.node.transport.driver import Driver
+from shoal.node.view.departure import Departure, why_gone
 from shoal.node.view.member_list import MemberList
+from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import AWAITED, LOAD_WAIT_S_MAX, FirstSync, View
 
 
@@ -19,7 +22,7 @@ class Phase(Enum):
     """How far the load has come."""
 
     FINDING = auto()
-    """The node awaits its first sync. Without that, it is not ready, and has nothing to list."""
+    """The node awaits its first sync, without which it is not ready, or a member that is restarting."""
     RECEIVING = auto()
     """It awaits only the services of live members."""
     DONE = auto()
@@ -58,11 +61,20 @@ class FirstLoad:
     def _advance(self) -> None:
         now = self._driver.now
         awaited = self._peers.ids(AWAITED)
-        # A full catalog drops facts, so no sync would end the wait.
-        if self._membership.facts.is_full or not any(map(self._membership.is_live, awaited)):
+        known = filter(None, map(self._members.known, awaited))
+        if self._membership.facts.is_full:  # it drops facts, so no sync would end the wait
+            self._phase = Phase.DONE
+        elif self._phase is Phase.FINDING and any(map(_is_restarting, known)):
+            return
+        elif not any(map(self._membership.is_live, awaited)):
             self._phase = Phase.DONE
         elif self._phase is Phase.FINDING and self._peers.first_sync is FirstSync.DONE:
             self._phase = Phase.RECEIVING
             self._ends_at = now + LOAD_WAIT_S_MAX
         elif self._phase is Phase.RECEIVING and now >= self._ends_at:
             self._phase = Phase.DONE
+
+
+def _is_restarting(member: Member) -> bool:
+    """Return whether an awaited member has announced a stop. It is no longer awaited once it is overdue."""
+    return why_gone(member) is Departure.ANNOUNCED_STOP

@@ -8,11 +8,15 @@ assumes the first for a while, and then the second:
     OFF ---alone for no known reason---> RUNNING ---isolation_grace---> OVER
      ^                                      |                            |
      |                                   contact                      contact
-     |                                      v                            |
-     +<---------a few seconds---------- RETURNING                        |
-     +<------------------------------------------------------------------+
+     |                                      v                            v
+     +<---------a few seconds---------- RETURNING                     REJOINED
+     |                                                                   |
+     +<-------------------the doubt of that loss ends--------------------+
 
 The start of the period is stored, so that a restart does not renew it.
+
+An operator who sets a period above the default prefers old routes to new ones. Such a period also runs while the node
+has company but doubts a large loss, as two load balancers do that are cut off together.
 """
 
 import logging
@@ -25,7 +29,7 @@ from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.node.view.departure import Departure, why_gone
 from shoal.node.view.member_list import MemberList
-from shoal.protocol.swim.peer_table import ARRIVING, LIVE, View
+from shoal.protocol.swim.peer_table import ARRIVING, AWAITED, LIVE, View
 from shoal.protocol.ulid import MemberId
 
 RETURN_INTERVALS: Final = 3
@@ -46,6 +50,8 @@ class Phase(Enum):
     """It has heard from a member in time, and the others may be about to follow."""
     OVER = auto()
     """It has been alone for the whole period."""
+    REJOINED = auto()
+    """It has company again, and doubts the loss of the others. Its clients were already told that those are gone."""
 
 
 class IsolationGrace:
@@ -72,6 +78,15 @@ class IsolationGrace:
         return self._phase in (Phase.RUNNING, Phase.RETURNING)
 
     @property
+    def has_expired(self) -> bool:
+        """Whether this node has given up on all the members that it misses."""
+        # A node that has never found its cluster is not ready, and knows nothing of its services.
+        if self._phase not in (Phase.OVER, Phase.REJOINED) or not self._peers.knows_cluster:
+            return False
+        # A member that has returned is not dead, and its services are on their way.
+        return self._is_alone or not self._peers.count(AWAITED)
+
+    @property
     def next_deadline(self) -> float:
         """When the phase may change without an input."""
         return self._ends_at if self.is_running else inf
@@ -79,20 +94,30 @@ class IsolationGrace:
     def update(self, view: View) -> None:
         """Follow the state of the peers."""
         was_running = self.is_running
-        if self._is_alone and self._knows_why_alone(view):
+        is_same_doubt = self._peers.believe_at == self._ends_at
+        if self._phase is Phase.REJOINED and not is_same_doubt:
             self._phase = Phase.OFF
-        elif self._is_alone:
+
+        if self._is_alone and self._knows_why_alone(view):
+            self._stop()
+        elif self._is_alone or self._covers_minority:
             self._run()
         elif self._has_contact:
             self._on_contact(view)
+
         if self.is_running and self._driver.now >= self._ends_at:
             self._phase = Phase.OVER if self._phase is Phase.RUNNING else Phase.OFF
         if was_running and self._phase is Phase.OVER and self._is_alone:
-            _log.warning("this node is still alone after isolation_grace, so it serves lists of services again")
+            _log.warning("this node is still alone after isolation_grace, so it reports the other members as gone")
 
     @property
     def _is_alone(self) -> bool:
         return self._peers.is_cut_off or self._membership.live_count <= 1
+
+    @property
+    def _covers_minority(self) -> bool:
+        is_long = self._grace_s > self._peers.doubt_s
+        return is_long and self._peers.doubts_loss and self._phase not in (Phase.OVER, Phase.REJOINED)
 
     @property
     def _has_contact(self) -> bool:
@@ -107,11 +132,18 @@ class IsolationGrace:
         self._phase = Phase.RUNNING
         self._ends_at = self.alone_since + self._grace_s
 
+    def _stop(self) -> None:
+        if self._phase is not Phase.REJOINED:  # a member that came and left again brings no errors back
+            self._phase = Phase.OFF
+
     def _on_contact(self, view: View) -> None:
         if self.alone_since is not None:
             self.alone_since = None
             self._state.put_alone_since(None)
-        if view is View.COMPLETE or self._phase is Phase.OVER:
+        if self._phase is Phase.OVER and self._peers.doubts_loss:
+            self._phase = Phase.REJOINED
+            self._ends_at = self._peers.believe_at
+        elif self._phase is Phase.OVER or view is View.COMPLETE:
             self._phase = Phase.OFF
         elif self._phase is Phase.RUNNING:
             self._phase = Phase.RETURNING
@@ -120,6 +152,8 @@ class IsolationGrace:
     def _knows_why_alone(self, view: View) -> bool:
         if view is View.COMPLETE:
             return not self.lost_before_restart()
+        if self._peers.is_cut_off:
+            return False
         # The view may still be partial because of an older loss, although the last peer has simply left.
         return self.alone_since is None and self._peers.knows_cluster and self._peers.is_last_departure_explained
 

@@ -73,6 +73,8 @@ class Guard(Enum):
     OFF = auto()
     ON = auto()
     """It has just been left alone, or has yet to load the services of a member there."""
+    EXPIRED = auto()
+    """It has been alone for all of `isolation_grace`, and takes the members that are still silent for dead."""
 
 
 class ReadState(msgspec.Struct, frozen=True):
@@ -158,5 +160,10 @@ def _could_mislead(api: Api, result: Result, state: ReadState) -> bool:
         return True
     # An error in place of a list blocks every new route, which only the guard may do.
     if result is not Result.NOTHING:
+        return False
+    # Isolation may last forever, and Nomad kills a task whose template keeps failing. DNS needs no such limit, because
+    # SERVFAIL sends a resolver to its next server and NXDOMAIN does not. Native clients can read the reason.
+    misses_silent_members = state.knowledge in (Knowledge.PARTIAL, Knowledge.ISOLATED)
+    if api is Api.DIALECT and state.guard is Guard.EXPIRED and misses_silent_members:
         return False
     return is_partial

@@ -14,7 +14,7 @@ from shoal.node.view.first_load import FirstLoad
 from shoal.node.view.isolation_grace import IsolationGrace
 from shoal.node.view.member_list import MemberList
 from shoal.node.view.read_policy import Guard
-from shoal.protocol.swim.peer_table import PRESENT, SILENT, View
+from shoal.protocol.swim.peer_table import View
 
 
 class RouteGuard:
@@ -42,15 +42,16 @@ class RouteGuard:
         self._load.update(view)
         if self.grace.is_running or self._load.is_running:
             self.overall = Guard.ON
+        elif self.grace.has_expired:
+            self.overall = Guard.EXPIRED
         else:
             self.overall = Guard.OFF
 
-    def of(self, datacenters: tuple[str, ...]) -> Guard:
+    def of(self, datacenters: tuple[str, ...], view: View) -> Guard:
         """Return the guard of a result that covers some datacenters, or all if none is given."""
         if self.overall is not Guard.ON or not datacenters:
             return self.overall
         # A site that loses its uplink has all of its own members, and goes on listing their services.
-        unheard = self._peers.ids(*PRESENT, SILENT) if self._peers.is_cut_off else self._peers.doubted()
-        absent = unheard + self.grace.lost_before_restart()
+        absent = self._peers.missed_in(view) + self.grace.lost_before_restart()
         may_lack_members = any(self._datacenters.may_lack(datacenter, absent) for datacenter in datacenters)
         return Guard.ON if may_lack_members else Guard.OFF

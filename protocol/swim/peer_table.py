@@ -214,6 +214,11 @@ class PeerTable:
         """Return the peers in doubt."""
         return self.ids(*self.doubted_states)
 
+    def missed_in(self, view: View) -> list[MemberId]:
+        """Return the peers whose datacenters a view cannot be trusted for."""
+        # An isolated node hears nothing from the peers that still await their verdict, either.
+        return self.ids(*PRESENT, SILENT) if view is View.ISOLATED else self.doubted()
+
     @property
     def doubted_count(self) -> int:
         """The number of peers in doubt."""
@@ -238,7 +243,7 @@ class PeerTable:
         if now < self._wait_until:
             return View.WAITING
         # Without responses the detector slows down, so in a large cluster the last verdict can be minutes away.
-        has_lost_all = not self.count(*PRESENT) or now >= self._believe_at
+        has_lost_all = not self.count(*PRESENT) or now >= self.believe_at
         if self._loss.cut_off_at is not None and has_lost_all:
             return View.ISOLATED
         if self.doubted_count:
@@ -249,7 +254,7 @@ class PeerTable:
     def next_deadline(self, now: float) -> float:
         """Return when the view may change without an input."""
         waits = (self._wait_until, self._uplink_due_at, self._released_until)
-        deadlines = (*waits, self._join_until, self._believe_at, inf)
+        deadlines = (*waits, self._join_until, self.believe_at, inf)
         return min(at for at in deadlines if at > now)
 
     @property
@@ -261,7 +266,8 @@ class PeerTable:
         return self._uplink_due_at <= now < self._wait_until
 
     @property
-    def _believe_at(self) -> float:
+    def believe_at(self) -> float:
+        """When the doubt of a large loss ends, unless this node is cut off. It is infinite if there is none."""
         since = self._loss.doubted_since
         return inf if since is None else since + self.doubt_s
 
@@ -458,7 +464,7 @@ class PeerTable:
             return True
         if loss.cut_off_at is not None:
             return False
-        if now >= self._believe_at:
+        if now >= self.believe_at:
             return True
         may_grow = bool(self._suspects)
         is_large = self.doubts_loss and loss.size >= LARGE_LOSS_MIN

@@ -1,4 +1,4 @@
-"""The one case in which the front ends may tell different stories.
+"""The one case in which a dialect may fail a lookup that the other front ends serve.
 
 A restarted node that has no live peer doubts the silence of those that it remembers, for 45 probe intervals from its
 start. Its Consul and Nomad APIs then return an error where DNS and the native API return an empty result.
@@ -9,7 +9,7 @@ from dataclasses import replace
 from shoal.simulations.histories import bounds
 from shoal.simulations.histories.observer import Observer
 from shoal.simulations.histories.truth import Truth
-from shoal.simulations.histories.view import DatacenterLookups, Lookup, View
+from shoal.simulations.histories.view import Lookup, View
 
 COUNTERPARTS = {"Consul": "DNS", "Nomad": "native"}
 """The front end that covers the same datacenters as each dialect."""
@@ -29,14 +29,7 @@ def excuse_lone_restart(truth: Truth, node: Observer, view: View) -> View:
     deployed = dict(view.deployed)
     if deployed.get("embedding") == frozenset() and deployed["Consul"] is None:
         deployed["Consul"] = frozenset()
-    return replace(
-        view,
-        lookups={service: _excuse(found) for service, found in view.lookups.items()},
-        deployed=deployed,
-        by_datacenter={service: _excuse_all(found) for service, found in view.by_datacenter.items()},
-        external=None if view.external is None else _excuse_all(view.external),
-        entries={entry: _excuse(found) for entry, found in view.entries.items()},
-    )
+    return replace(view.map_lookups(_excuse), deployed=deployed)
 
 
 def _excuse(found: dict[str, Lookup]) -> dict[str, Lookup]:
@@ -46,8 +39,3 @@ def _excuse(found: dict[str, Lookup]) -> dict[str, Lookup]:
         if is_error and found[counterpart] == frozenset():
             excused[dialect] = frozenset()
     return excused
-
-
-def _excuse_all(found: DatacenterLookups) -> DatacenterLookups:
-    named = {datacenter: _excuse(lookups) for datacenter, lookups in found.named.items()}
-    return found._replace(local=_excuse(found.local), named=named, failover=_excuse(found.failover))

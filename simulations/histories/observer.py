@@ -55,6 +55,11 @@ class Run:
     """When its view was last complete."""
     partial_at: float = -inf
     """When it was last partial."""
+    isolated_since: float = inf
+    was_alone: bool = False
+    """Whether it had no live peer, or no path to one, at the last sample."""
+    may_have_given_up_at: float = -inf
+    """When it was last alone with a grace period that may have been over."""
     listed: set[Member] = field(default_factory=set)
     """The members that it has ever listed."""
     was_live: set[Member] = field(default_factory=set)
@@ -115,6 +120,8 @@ class Observer:
         """Since when it has neither listed nor missed each former member."""
         self.saw_maintenance_at: dict[Member, float] = {}
         """When it first showed the present maintenance of each member."""
+        self.company_at: float | None = None
+        """When it last had a complete view and a live peer, or else when it was first sampled."""
         self.has_had_peer = False
         self.was_in_cluster = False
         self.failure_counts: Counter[str] = Counter()
@@ -369,6 +376,7 @@ class Observer:
         self.sought_since = stored.sought_since
         self.is_out = stored.is_out
         self.reaped_at = dict(stored.reaped_at)
+        self.company_at = stored.company_at
         self.has_had_peer = stored.has_had_peer
         self.was_in_cluster = stored.was_in_cluster
 

@@ -44,6 +44,7 @@ from shoal.simulations.histories.datacenters import Datacenters
 from shoal.simulations.histories.durability import Durability
 from shoal.simulations.histories.entries import Entry
 from shoal.simulations.histories.expectations import NEVER
+from shoal.simulations.histories.isolation_grace import excuse_expired_grace, find_lasting_errors, follow_isolation
 from shoal.simulations.histories.lateness import Lateness, is_behind
 from shoal.simulations.histories.ledger import Ledger
 from shoal.simulations.histories.lone_restart import excuse_lone_restart
@@ -90,7 +91,10 @@ class Oracle:
     def check(self, views: Mapping[Member, View]) -> None:
         """Check the views of all running nodes."""
         nodes = self._ledger.nodes
-        views = {member: excuse_lone_restart(self._truth, nodes[member], view) for member, view in views.items()}
+        for member, view in views.items():
+            follow_isolation(self._truth, nodes[member], view)
+            self.report(member, find_lasting_errors(self._truth, nodes[member], view))
+        views = {member: self._excuse_dialects(nodes[member], view) for member, view in views.items()}
         self._ledger.record(views)
         self.is_waiting = False
         promises = (
@@ -127,6 +131,10 @@ class Oracle:
                 node.run.complete_at = self._truth.now
             self._maintenance.record(node, view)
         self._maintenance.expire()
+
+    def _excuse_dialects(self, node: Observer, view: View) -> View:
+        """Return the view without the differences between the front ends that the manual allows."""
+        return excuse_expired_grace(self._truth, node, excuse_lone_restart(self._truth, node, view))
 
     def _is_overdue(self, deadline: float) -> bool:
         """Return whether something that is still wrong should have come right by now."""

@@ -1,7 +1,7 @@
 """What one node tells its users at one moment. Simulated nodes and real agents are read by the same code."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any, NamedTuple, Protocol
 
@@ -71,6 +71,11 @@ class DatacenterLookups(NamedTuple):
     source: tuple[str, int]
     """`Datacenter` and `Failovers` in the response of that route."""
 
+    def map_lookups(self, change: Callable[[dict[str, Lookup]], dict[str, Lookup]]) -> "DatacenterLookups":
+        """As in `View`."""
+        named = {datacenter: change(found) for datacenter, found in self.named.items()}
+        return self._replace(local=change(self.local), named=named, failover=change(self.failover))
+
 
 @dataclass(frozen=True, slots=True)
 class View:
@@ -112,6 +117,16 @@ class View:
     def serves(self, service: str) -> bool:
         """Return whether every front end has an instance of a service."""
         return all(self.lookups[service].values())
+
+    def map_lookups(self, change: Callable[[dict[str, Lookup]], dict[str, Lookup]]) -> "View":
+        """Return a view in which each group of results, keyed by front end, has been passed through a function."""
+        return replace(
+            self,
+            lookups={service: change(found) for service, found in self.lookups.items()},
+            by_datacenter={service: found.map_lookups(change) for service, found in self.by_datacenter.items()},
+            external=None if self.external is None else self.external.map_lookups(change),
+            entries={entry: change(found) for entry, found in self.entries.items()},
+        )
 
     def denying(self, service: str) -> list[str]:
         """Return the front ends that say that a service has no instance."""

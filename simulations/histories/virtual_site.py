@@ -146,7 +146,7 @@ class _Reader:
 
     def __init__(self, machine: Machine, history: History) -> None:
         self.node = machine.node
-        self._was_cut_off = _is_cut_off_alone(machine.node)
+        self._dialects_differed = _do_dialects_differ(machine.node)
         self._machine = machine
         self._datacenters = history.datacenters
         self._has_datacenters = len(self._datacenters) > 1
@@ -161,8 +161,8 @@ class _Reader:
         self._lookups: dict[str, tuple[object, dict[str, Lookup]]] = {}
 
     def can_read(self, node: Node) -> bool:
-        """Return whether its cached responses are still valid. The doubt of `lone_restart` changes none of DNS's."""
-        return node is self.node and _is_cut_off_alone(node) == self._was_cut_off
+        """Return whether its cached responses are still valid. `isolation_grace` changes none of DNS's."""
+        return node is self.node and _do_dialects_differ(node) == self._dialects_differed
 
     async def read(self, services: Sequence[str]) -> View:
         native = (await self.http("/v1/cluster/members")).json()
@@ -259,8 +259,10 @@ class _Reader:
         return None
 
 
-def _is_cut_off_alone(node: Node) -> bool:
-    return not node.is_partial and bool(node.completeness.decide(Api.DIALECT, Result.LIST).error)
+def _do_dialects_differ(node: Node) -> bool:
+    """Return whether Consul's and Nomad's APIs treat an empty result differently from DNS."""
+    dialect, dns = (node.completeness.decide(api, Result.NOTHING).error for api in (Api.DIALECT, Api.DNS))
+    return bool(dialect) != bool(dns)
 
 
 def _version(instance: EmbeddedInstance) -> Instance:

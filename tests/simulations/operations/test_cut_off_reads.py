@@ -117,8 +117,7 @@ async def test_isolated_node_fails_only_what_it_would_have_to_guess(cluster):
     assert await proxy.dig("web.service.consul") == ("NOERROR", [proxy.address])
 
     await trio.sleep(20)
-    empty = ("/v1/health/service/svc-n1?passing", "/v1/query/svc-n1/execute")
-    assert await statuses(proxy, LISTS + OF_N1) == dict.fromkeys(LISTS + OF_N1, 200) | dict.fromkeys(empty, 500)
+    assert await statuses(proxy, LISTS + OF_N1) == dict.fromkeys(LISTS + OF_N1, 200)
 
 
 @simulated()

@@ -82,7 +82,7 @@ async def test_survivor_is_right_again_in_time(cluster, size, bound_s, has_servi
     await trio.sleep(1)
     assert await has_routes(survivor, routes_to(survivor))
     assert (await survivor.dig("svc-n1.service.consul")).rcode == "SERVFAIL", "it is still isolated"
-    assert (await survivor.consul("/v1/health/service/svc-n1")).status == 500
+    assert (await survivor.consul("/v1/health/service/svc-n1")).json() == []
 
 
 @pytest.mark.parametrize("later_s", [3, 13, 30])

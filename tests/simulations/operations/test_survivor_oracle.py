@@ -17,6 +17,7 @@ CI_SEEDS = (1, 7, 15, 20)
 
 TWO_OF_THREE = "lan 3 balancers; lose n2 n3; register n1"
 SHORT_RUNS = "lan 3 balancers reap-after=3600; lose n2 n3" + "; wait 12; crash n1; start n1" * 6 + "; wait 12"
+STAYS_ALONE = "lan 3; lose n2 n3; wait 70; start n2; wait 20"
 PAIR = "lan 2 balancers; register n2"
 HALF_OF_A_PAIR = "lan 2 balancers; lose n2"
 
@@ -24,6 +25,11 @@ HALF_OF_A_PAIR = "lan 2 balancers; lose n2"
 def errors_never_end(patch):
     settings = History.settings.fget
     patch(History, "settings", property(lambda history: settings(history) | {"isolation_grace": 3_600}))
+
+
+def errors_end_early(patch):
+    settings = History.settings.fget
+    patch(History, "settings", property(lambda history: settings(history) | {"isolation_grace": 20}))
 
 
 def health_of_web_fails(patch):
@@ -62,6 +68,8 @@ def nomad_omits_the_new_service(patch):
 DEFECTS = [
     pytest.param(errors_never_end, TWO_OF_THREE, "lists/error", id="endless errors"),
     pytest.param(errors_never_end, SHORT_RUNS, "lists/error", id="endless errors in short runs"),
+    pytest.param(errors_never_end, STAYS_ALONE, "grace/error", id="endless errors of lookups"),
+    pytest.param(errors_end_early, STAYS_ALONE, "doubt/skipped", id="early empty results"),
     pytest.param(health_of_web_fails, PAIR, "lists/contact", id="error despite contact"),
     pytest.param(every_check_passes, HALF_OF_A_PAIR, "lists/dead", id="dead host"),
     pytest.param(nomad_omits_the_new_service, PAIR, "lists/stale", id="new service"),
@@ -76,7 +84,9 @@ def test_planted_defect_is_caught(monkeypatch, plant, history, rule):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("history", [TWO_OF_THREE, SHORT_RUNS, PAIR, HALF_OF_A_PAIR], ids=lambda text: text[:45])
+@pytest.mark.parametrize(
+    "history", [TWO_OF_THREE, SHORT_RUNS, STAYS_ALONE, PAIR, HALF_OF_A_PAIR], ids=lambda text: text[:45]
+)
 def test_history_is_clean_without_the_defect(history):
     assert not broken_rules(history)
 
