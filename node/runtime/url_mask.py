@@ -28,6 +28,8 @@ _SECRET_TERMS: Final = (
     "credential", "credentials",
 )  # fmt: skip
 """Names often run words together, as in `apikey` and `dbpass`, so these also count inside a word."""
+_SECRET_WORDS: Final = frozenset({"pw", "jwt", "otp", "code", "session", "access", "license"})
+"""These only hint at a secret, and only as a whole word of a name."""
 _LOOKALIKES: Final = re.compile(r"bypass|compass|monkey")
 """Ordinary words that end in one of `_SECRET_TERMS`."""
 _SWITCHES: Final = frozenset({"true", "false", "none", "null", "enabled", "disabled"})
@@ -36,6 +38,8 @@ _SEPARATOR: Final = re.compile(r"[-_.,:/+ ]|(?<=[a-z]{3})(?=[A-Z][a-z]{2})")
 """Punctuation, or the start of a word in CamelCase."""
 _WORD: Final = re.compile(r"(?:[A-Za-z][a-z]{0,14})?[0-9]{0,2}")
 """Such as `gateway`, `v2` or `01`. A random token has longer runs, or mixes cases and digits."""
+_UNPRONOUNCEABLE: Final = re.compile(r"[b-df-hj-np-tv-xz]{6}")
+"""More consonants in a row than `healthcheck` has."""
 
 
 class UrlSecrets:
@@ -114,6 +118,8 @@ def _is_ordinary(name: str, value: str) -> bool:
     """Return whether a parameter's value consists of words, and its name does not hint at a secret."""
     normalized = _normalize(name)
     if any(term in normalized for term in _SECRET_TERMS):
+        return False
+    if _SECRET_WORDS.intersection(_SEPARATOR.split(normalized)) or _UNPRONOUNCEABLE.search(value):
         return False
     words = _SEPARATOR.split(unquote(value))
     return value[:1].isalpha() and all(map(_WORD.fullmatch, words))

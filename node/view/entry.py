@@ -18,6 +18,7 @@ from typing import Final, Self
 from shoal.node.storage.members import StoredMember
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.planned_restart import RESTARTING
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.protocol.swim.members.member import EVIDENCE_MAX, Member
 from shoal.protocol.swim.members.merge import MemberState
@@ -60,6 +61,14 @@ class ListEntry:
     """When the engine last listed the member, or None if it does now."""
     is_resumed: bool = False
     """For an entry of an earlier run: whether this run first met the member as the same process."""
+
+    @property
+    def due_back_at(self) -> float:
+        """When the stop grace period of a remembered member ends. A restart of this node does not renew it."""
+        announcements = (
+            one.at for one in self.evidence if (one.event, one.incarnation) == (RESTARTING, self.member.incarnation)
+        )
+        return min(announcements, default=self.listed_until or 0.0) + self.member.record.stop_grace_s
 
     @property
     def is_gone(self) -> bool:

@@ -16,7 +16,7 @@ assumes the first for a while, and then the second:
 The start of the period is stored, so that a restart does not renew it.
 
 An operator who sets a period above the default prefers old routes to new ones. Such a period also runs while the node
-has company but doubts a large loss, as two load balancers do that are cut off together.
+is in a minority that doubts a large loss, as two load balancers are that were cut off together.
 """
 
 import logging
@@ -117,7 +117,8 @@ class IsolationGrace:
     @property
     def _covers_minority(self) -> bool:
         is_long = self._grace_s > self._peers.doubt_s
-        return is_long and self._peers.doubts_loss and self._phase not in (Phase.OVER, Phase.REJOINED)
+        is_doubting_minority = self._peers.doubts_loss and not self._peers.has_majority
+        return is_long and is_doubting_minority and self._phase not in (Phase.OVER, Phase.REJOINED)
 
     @property
     def _has_contact(self) -> bool:

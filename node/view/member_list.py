@@ -427,9 +427,8 @@ class MemberList:
     def _deadline(self, entry: ListEntry) -> float:
         """Return when a remembered member fails, if it is awaited, or else when it is reaped."""
         if self._is_awaited(entry):
-            due_back_at = (entry.listed_until or 0.0) + entry.member.record.stop_grace_s
             link_due_at = self._remote_respond_by if self._is_remote(entry.member) else -inf
-            return max(self._respond_by, due_back_at, link_due_at)
+            return max(self._respond_by, entry.due_back_at, link_due_at)
         return entry.member.gone_at + listed_for_s(self._context, entry.member, entry.status)
 
     def _is_remote(self, member: Member) -> bool:

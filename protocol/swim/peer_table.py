@@ -184,6 +184,12 @@ class PeerTable:
         return self._loss.doubted_since is not None
 
     @property
+    def has_majority(self) -> bool:
+        """Whether this node and its unsuspected peers are more than half of the members, counting the current loss."""
+        responsive = 1 + self.count(*PRESENT) - len(self._suspects)
+        return 2 * responsive > 1 + self.count(*PRESENT, SILENT)
+
+    @property
     def is_cut_off(self) -> bool:
         """Whether no member responds. The view is ISOLATED only once the slow verdicts on all of them are in."""
         return self._loss.cut_off_at is not None

@@ -24,6 +24,8 @@ from shoal.protocol.ulid import MemberId
 OVERDUE_INTERVALS = 30
 """For this many probe intervals after its deadline, a member that is not yet accused is probed once per interval. The
 first probe may find the old process still running, or every corroboration slot in use."""
+RESTARTING = "restarting"
+"""The event in a member's evidence that records its announcement."""
 
 
 class PlannedRestarts:
@@ -48,7 +50,7 @@ class PlannedRestarts:
         left_s = self._grace_s(member) - age_s
         if left_s > 0 and restart_grace_s(context.settings):
             context.membership.set_restarting(id, restarting=True)
-            context.record_evidence(now, member, "restarting", by=id, note=f"expected back within {left_s:g}s")
+            context.record_evidence(now, member, RESTARTING, by=id, note=f"expected back within {left_s:g}s")
             context.timers.arm(now + left_s, Timer.RESTART, id)
             self._watches.release(now, id)
         else:

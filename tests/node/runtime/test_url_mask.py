@@ -132,3 +132,12 @@ def test_token_is_found_in_other_escapes(echo):
 
 def test_error_hides_a_url_that_lacks_a_slash():
     assert "KEY" not in quote_value(["https:/hooks.example/T0/KEY"])
+
+
+@pytest.mark.parametrize(
+    "parameter",
+    ["pw=Summerholiday24", "x=kqzjwhxmvbtrpd", "jwt=Correct-Horse-Battery-42", "app_license=abcde-fghij-klmno-pqrst"],
+)
+def test_value_that_only_looks_like_words_is_masked(parameter):
+    value = parameter.partition("=")[2]
+    assert UrlSecrets(f"http://db.test/health?{parameter}").mask(f"rejected {value}") == "rejected ***"

@@ -195,6 +195,18 @@ async def test_lists_stop_waiting_for_an_overdue_restart(cluster):
 
 
 @simulated()
+async def test_restart_does_not_renew_the_stop_grace_of_a_peer(cluster):
+    n1 = await form(cluster, 2, stop_grace=300, isolation_grace=0)
+    await cluster["n2"].stop()
+    await trio.sleep(250)
+    await n1.restart()
+    await trio.sleep(45)
+    assert await list_statuses(n1) == {500}
+    await trio.sleep(7)
+    assert await list_statuses(n1) == {200}
+
+
+@simulated()
 async def test_lists_do_not_wait_for_a_stopped_member_whose_services_a_peer_has(cluster):
     n1 = await form(cluster, 3, stop_grace=300)
     await cluster["n3"].stop()
@@ -257,10 +269,20 @@ async def test_lists_of_a_minority_end_their_errors_with_its_doubt(cluster, grac
         assert await list_statuses(balancer) == {200}
 
 
+@simulated()
+async def test_majority_ends_the_errors_of_a_long_grace_period(cluster):
+    survivor = await form(cluster, 3, isolation_grace="24h")
+    await lose_all_but_the_first(cluster)
+    await trio.sleep(100)
+    await cluster["n2"].start()
+    await trio.sleep(6)
+    assert await list_statuses(survivor) == {200}
+
+
 @pytest.mark.parametrize("contact_s", [50, 70])
 @simulated()
 async def test_contact_does_not_extend_a_long_grace_period(cluster, contact_s):
-    survivor = await form(cluster, 3, isolation_grace=60)
+    survivor = await form(cluster, 5, isolation_grace=60)
     await lose_all_but_the_first(cluster)
     ends_at = trio.current_time() + 60
     await trio.sleep(contact_s)
