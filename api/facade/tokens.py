@@ -67,6 +67,11 @@ class Tokens:
         """Return whether a token is known and has not expired, whatever its scopes."""
         return self._find(secret) is not None
 
+    def find_id(self, secret: str) -> str:
+        """Return the ID of a valid token, whatever its scopes, or else an empty string."""
+        token = self._find(secret)
+        return "" if token is None else token.id
+
     def attribute(self, read_secret: Callable[[], str]) -> None:
         """Let the journal name the token of a request that needs none, if it has a valid one anyway."""
 

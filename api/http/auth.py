@@ -3,7 +3,8 @@
 Without `--acl` only the scopes in `ALWAYS_ENFORCED` need a token, which is why HTTP then stays on loopback. The check
 precedes the handler, so a client that may not read an object does not learn whether it exists. No token is logged.
 
-With `--loopback-reads`, a local program that sends no token may use the routes that declare `is_discovery`.
+With `--loopback-reads`, a local program may use the routes that declare `is_discovery` without a token. A valid token
+that lacks the scope gets the same response. An invalid one is still an error, so that its owner finds out.
 """
 
 from collections.abc import Mapping
@@ -167,6 +168,7 @@ class Access:
         def read(request: Request, *parameters: str) -> Any:
             request.denial = None
             request.is_hidden = False
+            request.is_redacted = False
             try:
                 self._admit(declared, request, parameters)
             except Problem as denial:
@@ -190,14 +192,30 @@ class Access:
         Raises:
             InvalidRequest: the token cannot be read.
         """
-        return self._loopback_reads and declared.is_discovery and not request.token(self._read_token)
+        if not (self._loopback_reads and declared.is_discovery):
+            return False
+        # A route that needs only `node:read` may also show the node's services.
+        return not self.allows(request, *declared.required_scopes(request), Scope.SERVICE_READ)
+
+    def has_loopback_reads(self, request: Request) -> bool:
+        """Return whether `--loopback-reads` covers a request: a local program sent it, with a valid token or none."""
+        if not (self._loopback_reads and is_local_program(request.scope)):
+            return False
+        secret = request.token(self._read_token)
+        return not secret or self._tokens.is_valid_secret(secret)
 
     def _admit(self, declared: Operation, request: Request, parameters: tuple[str, ...]) -> None:
         if declared.validate is not None:
             declared.validate(request, *parameters)
-        if self.depends_on_client(declared, request) and is_local_program(request.scope):
+        try:
+            self._require_scopes(declared, request)
+        except Problem:
+            if not (declared.is_discovery and self.has_loopback_reads(request)):
+                raise
             request.is_redacted = True
-            return
+            request.token_id = self._tokens.find_id(request.token(self._read_token))
+
+    def _require_scopes(self, declared: Operation, request: Request) -> None:
         for scope in declared.required_scopes(request):
             self.require(scope, request)
             # Some GET routes consume what they return, and so count as writes.

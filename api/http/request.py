@@ -255,7 +255,7 @@ class Request:
         self.called_at = 0.0
         """The `perf_counter` when the handler was called."""
         self.token_id = ""
-        """The token that authorized the request; empty if none was needed."""
+        """The token that authorized the request or came with a loopback read; otherwise empty."""
         self.denial: Problem | None = None
         """The error that a filtered list responds with, unless its handler hides the entries."""
         self.is_hidden = False

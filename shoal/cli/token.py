@@ -71,6 +71,7 @@ def create(
         lifetime_ms = None if expires is None else read_lifetime_ms(expires)
         response = session.client.create_token(name, wanted, None if lifetime_ms is None else lifetime_ms / 1000)
     secret = response["token"]
+    _warn_of_missing_reads(wanted)
     if session.as_json:
         print_json({key: response.get(key) for key in ("token", "id", "scopes")})
         return
@@ -81,6 +82,15 @@ def create(
         f"and revoke it with `shoal token revoke {response.get('id')}`"
     )
     print_text(escape(note), err=True)
+
+
+def _warn_of_missing_reads(scopes: list[str]) -> None:
+    """Point out write scopes without their read scopes, which Consul's users expect to be included."""
+    reads = dict.fromkeys(scope.replace("write", "read") for scope in scopes)
+    missing = ",".join(scope for scope in reads if scope not in scopes)
+    if missing and "admin" not in scopes:
+        note = f"write does not include read: if the client also reads, create its token with {missing} as well"
+        print_text(escape(note), err=True)
 
 
 def _read_cluster_lifetime_s(expires: str | None) -> float:

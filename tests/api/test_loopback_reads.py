@@ -12,6 +12,7 @@ from shoal.api.http.operation import operation_of
 from shoal.node.transport.resolver import is_own_host
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from tests.api.http_client import ADMIN, RawClient, fetch_app, fetch_consul, serving
 from tests.api.memory_node import MemoryNode, remote_service, token_of
 
@@ -93,10 +94,68 @@ async def test_output_and_definitions_need_a_token_whoever_fills_the_cache(view,
 
 
 @pytest.mark.parametrize("path", ["/v1/catalog/node/n1", "/v1/catalog/node-services/n1"])
-async def test_node_has_its_services_unless_a_token_lacks_the_scope(view, path):
+async def test_node_has_its_services_unless_a_remote_token_lacks_the_scope(view, path):
     app, nodes_only = build_consul_app(view, ON), {"X-Consul-Token": token_of(Scope.NODE_READ)}
-    responses = [await fetch_app(app, "GET", path, headers) for headers in (nodes_only, None, nodes_only)]
-    assert ["web" in response.text for response in responses] == [False, True, False]
+    remote = seen_from("10.0.0.1", app)
+    requests = [(remote, nodes_only), (app, None), (app, nodes_only), (remote, nodes_only)]
+    responses = [await fetch_app(one, "GET", path, headers) for one, headers in requests]
+    assert ["web" in response.text for response in responses] == [False, True, True, False]
+
+
+@pytest.mark.slow
+@LISTENERS
+@pytest.mark.parametrize("scope", [Scope.SERVICE_WRITE, Scope.NODE_READ])
+async def test_a_token_without_the_scope_gets_what_no_token_gets(view, build, paths, scope):
+    app, headers = build(view, ON), {"Authorization": f"Bearer {token_of(scope)}"}
+    for path in paths:
+        got, expected = [await fetch_app(app, "GET", path, one) for one in (headers, None)]
+        assert (got.status, got.body) == (expected.status, expected.body), path
+
+
+@pytest.mark.slow
+@LISTENERS
+@pytest.mark.parametrize(
+    ("client", "token", "more"),
+    [
+        ("10.0.0.1", token_of(Scope.SERVICE_WRITE), {}),
+        ("10.0.0.1", token_of(Scope.NODE_READ), {}),
+        ("127.0.0.1", token_of(Scope.NODE_READ), {"Via": "1.1 proxy"}),
+        ("127.0.0.1", token_of(Scope.SERVICE_WRITE), {"User-Agent": "Mozilla/5.0"}),
+        ("127.0.0.1", "wrong", {}),
+    ],
+)
+async def test_remote_clients_and_invalid_tokens_gain_nothing(view, build, paths, client, token, more):
+    apps = [seen_from(client, build(view, settings)) for settings in (ON, HttpSettings(acl=True))]
+    headers = {"Authorization": f"Bearer {token}", **more}
+    for path in paths:
+        got, expected = [await fetch_app(app, "GET", path, headers) for app in apps]
+        assert got.status == expected.status, path
+        assert re.findall("web|n1", got.text) == re.findall("web|n1", expected.text), path
+
+
+async def test_a_token_that_is_revoked_during_a_blocking_query_gets_nothing(view, nursery):
+    app = build_consul_app(view, ON)
+    secret, token = await view.tokens.create("app", ["service:write"], None)
+    index = (await fetch_app(app, "GET", "/v1/health/service/api")).headers["x-consul-index"]
+
+    async def revoke_and_register():
+        await trio.testing.wait_all_tasks_blocked()
+        await view.tokens.revoke(token.id)
+        await view.services.register_service(remote_service("api", "api"))
+
+    nursery.start_soon(revoke_and_register)
+    response = await fetch_app(app, "GET", f"/v1/health/service/api?index={index}", {"X-Consul-Token": secret})
+    assert response.status == 403
+
+
+async def test_a_script_that_deregisters_until_no_service_is_left_ends(view):
+    await view.services.register_service(remote_service(METRICS_ID, AGENT_SERVICE))
+    app, headers = build_consul_app(view, ON), {"X-Consul-Token": token_of(Scope.SERVICE_WRITE)}
+    listed = (await fetch_app(app, "GET", "/v1/agent/services", headers)).json
+    assert METRICS_ID in listed
+    for id in listed:
+        await fetch_app(app, "PUT", f"/v1/agent/service/deregister/{id}", headers)
+    assert (await fetch_app(app, "GET", "/v1/agent/services", headers)).json == {}
 
 
 @pytest.mark.parametrize("path", ["/v1/health/state/any", "/v1/agent/checks"])
@@ -112,7 +171,8 @@ async def test_a_filter_cannot_probe_the_output(view, path):
         ({}, 200),
         ({"User-Agent": "Mozilla/5.0 (Windows NT 10.0) PowerShell/7.4"}, 200),
         ({"Authorization": "Bearer wrong"}, 401),
-        ({"X-Consul-Token": token_of(Scope.EVENT_READ)}, 403),
+        ({"X-Consul-Token": token_of(Scope.EVENT_READ)}, 200),
+        ({"X-Consul-Token": token_of(Scope.EVENT_READ), "Via": "1.1 proxy"}, 403),
         ({"Forwarded": "for=192.0.2.1"}, 401),
         ({"X-Forwarded-For": "127.0.0.1"}, 401),
         ({"X-Forwarded-Proto": "https"}, 401),
@@ -152,7 +212,15 @@ async def test_a_blocking_query_wakes_with_the_change(view, nursery):
 @pytest.mark.slow
 @pytest.mark.skipif(not is_own_host("127.0.0.2"), reason="this machine has only one loopback address")
 @pytest.mark.parametrize("server", ["h11", "hypercorn"])
-async def test_identical_requests_from_two_clients_are_not_replayed_to_each_other(view, server, monkeypatch):
+@pytest.mark.parametrize(
+    ("path", "scope"),
+    [("services", None), ("services", Scope.SERVICE_WRITE), ("node/n1", Scope.NODE_READ)],
+)
+async def test_identical_requests_from_two_clients_are_not_replayed_to_each_other(
+    view, server, path, scope, monkeypatch
+):
+    token = f"X-Consul-Token: {token_of(scope)}\r\n" if scope else ""
+    head = f"GET /v1/catalog/{path} HTTP/1.1\r\nHost: localhost\r\n{token}\r\n".encode()
     monkeypatch.setattr("tests.api.http_client.server", server)
     app = build_consul_app(view, ON)
 
@@ -165,8 +233,8 @@ async def test_identical_requests_from_two_clients_are_not_replayed_to_each_othe
         for source in ("127.0.0.1", "127.0.0.2") * 2:
             async with await trio.open_tcp_stream(*address, local_address=source) as stream:
                 client = RawClient(stream)
-                await client.send(b"GET /v1/catalog/services HTTP/1.1\r\nHost: localhost\r\n\r\n")
-                assert ("web" in (await client.read_answer()).json) == (source == "127.0.0.1")
+                await client.send(head)
+                assert ("web" in (await client.read_answer()).text) == (source == "127.0.0.1")
 
 
 @pytest.mark.parametrize("path", ["/v1/agent/self", "/v1/agent/self?pretty"])

@@ -124,5 +124,4 @@ class CatalogRoutes(Handlers):
 
     def _shows_services(self, request: Request) -> bool:
         """Return whether a node's services are visible. The result differs, so this belongs in its cache key."""
-        is_loopback_read = request.is_redacted
-        return is_loopback_read or self._access.allows(request, Scope.SERVICE_READ)
+        return self._access.allows(request, Scope.SERVICE_READ) or self._access.has_loopback_reads(request)

@@ -114,7 +114,8 @@ async def test_shared_response_respects_tokens_and_redaction(view, path):
         redacted = await fetch_app(app, "GET", path)
         assert (redacted.status, "first output" in redacted.text) == (200, False)
         weak = {"Authorization": f"Bearer {token_without(Scope.SERVICE_READ)}"}
-        assert (await fetch_app(app, "GET", path, weak)).status == 403
+        assert (await fetch_app(app, "GET", path, weak)).text == redacted.text
+        assert (await fetch_app(app, "GET", path, weak | {"Via": "1.1 proxy"})).status == 403
 
 
 @pytest.mark.slow

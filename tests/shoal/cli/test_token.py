@@ -1,6 +1,7 @@
 """`shoal token`: creating, listing and revoking tokens."""
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -34,6 +35,25 @@ def test_token_create_prints_only_the_secret_on_stdout(agent: FakeAgent, run: Ru
     assert "shoal token revoke 1f2e3d4c5b6a7988" in result.stderr
     assert SECRET not in result.stderr
     assert agent.last().body == {"name": "ci", "scopes": ["peers.read", "peers.write"]}
+
+
+@pytest.mark.parametrize("options", [(), ("--json",)])
+@pytest.mark.parametrize(
+    ("scopes", "missing"),
+    [
+        ("service:write,node:read", ["service:read"]),
+        ("agent:write,event:write,peers.write", ["agent:read", "event:read", "peers.read"]),
+        ("service:write,service:read", []),
+        ("service:write,admin", []),
+    ],
+)
+def test_token_create_names_the_read_scopes_that_write_does_not_include(agent, run, options, scopes, missing):
+    agent.answer(f"POST {PATH}", _made(), 201)
+
+    result = run("token", "create", "--name", "ci", "--scope", scopes, *options)
+
+    assert re.findall(r"\w+[:.]read", result.stderr) == missing
+    assert agent.last().body["scopes"] == scopes.split(",")
 
 
 def test_token_create_accepts_comma_or_space_separated_scopes(agent: FakeAgent, run: Run) -> None:
