@@ -23,6 +23,18 @@ async def test_released_agent_is_named_as_outdated(old, tmp_path):
     assert old.drops("malformed") == 0
 
 
+@pytest.mark.parametrize("released", ["0.9.0"], indirect=True)
+async def test_released_agent_does_not_count_as_differing_on_acls(old, tmp_path):
+    key_file = old.data_dir / "cluster.key"
+    config = Config.lan(name="new", data_dir=tmp_path / "new", bind="127.0.0.1:0", key_file=key_file, join=[old.gossip])
+    async with open_node(config.replace(acl=True, http="127.0.0.1:0"), serve_http=True) as node:
+        await until(lambda: len(node.members()) == 2 and not node.is_partial and old.sees("new", "alive"))
+        ours = (await fetch(node.facade, "GET", "/v1/cluster/status")).json
+        theirs = await trio.to_thread.run_sync(old.get, "/v1/cluster/status")
+    for status in (ours, theirs):
+        assert (status["responded"], status["notes"]) == (2, [])
+
+
 @pytest.mark.parametrize("released", releases_since("0.2.0"), indirect=True)
 async def test_each_version_reads_the_report_of_the_other(old, tmp_path):
     key_file = old.data_dir / "cluster.key"

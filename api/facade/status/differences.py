@@ -60,6 +60,17 @@ def compare_settings(reports: Mapping[str, Report]) -> Iterator[Finding]:
     yield from compare(Kind.OPERATOR_KEYS_DIFFER, "Operator keys", keys)
 
 
+def acl_notes(reports: Mapping[str, Report]) -> Iterator[str]:
+    """Yield a note if only some members have ACLs. It is not a finding, because a cluster may be mixed on purpose."""
+    with_acl = [name for name, one in reports.items() if one.has_acl]
+    without_acl = [name for name, one in reports.items() if one.has_acl is False]
+    if with_acl and without_acl:
+        yield (
+            f"ACLs are enabled on {list_names(with_acl)}, but not on {list_names(without_acl)}, where HTTP clients can "
+            "register services for the whole cluster without a token. Check for a missing --config or --acl."
+        )
+
+
 def _describe_periods(report: Report) -> str:
     grace = f"restart grace {report.restart_grace_s:g} s"
     host = f"host timeout {report.host_timeout_s:g} s"

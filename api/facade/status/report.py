@@ -44,6 +44,8 @@ class Report(msgspec.Struct, frozen=True):
     """How long the oldest change of a check's output has waited to be published."""
     link_timeout_s: Seconds = 0.0
     """0 if it is not set."""
+    has_acl: bool | None = None
+    """None if the member serves no HTTP, or its release does not report this."""
 
     def has(self, kind: str) -> bool:
         """Return whether the member has a problem of this kind."""

@@ -26,6 +26,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import host_timeout_s, restart_grace_s
 from shoal.protocol.swim.relay.fallback import OVERDUE_INTERVALS
 from shoal.protocol.ulid import format_ulid
+from shoal.protocol.wire.statement import EXPORTS_CATALOG
 
 if TYPE_CHECKING:
     from shoal.node.tls.renewal import Renewal
@@ -86,6 +87,7 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
         _renewal(facade, now),
         _expiries(facade, now),
     )
+    serves_http = bool(node.engine.local.record.capabilities & EXPORTS_CATALOG)
     return Report(
         time=now,
         profile=settings.profile,
@@ -98,6 +100,7 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
         problems=tuple(islice(problems, PROBLEMS_MAX)),
         reach={format_ulid(id): reach.value for id, reach in paths.results.items()},
         output_delay_s=node.engine.fact_pacer.output_delay_s(node.driver.now),
+        has_acl=node.config.acl if serves_http else None,
     )
 
 

@@ -14,6 +14,7 @@ from shoal.api.facade.metric_types import Metric, Sample
 from shoal.api.facade.moments import format_moment
 from shoal.api.facade.status.certificates import domain_notes, fit_advice
 from shoal.api.facade.status.differences import (
+    acl_notes,
     compare,
     compare_clocks,
     compare_names,
@@ -187,6 +188,7 @@ class ClusterStatus:
             yield f"Check output on {list_names(chatty)} changes so often that it is published up to {delay} late."
         if (renewal := self._facade.renewal) is not None:
             yield from domain_notes(renewal.unsignable(self._node.config.dns_domains))
+        yield from acl_notes(reports)
         # Each member announces its own stop grace period, so a difference does no harm.
         periods = {name: f"{report.stop_grace_s:g} s" for name, report in reports.items()}
         yield from (one.summary for one in compare(Kind.GRACE_PERIODS_DIFFER, "Stop grace periods", periods))

@@ -192,6 +192,26 @@ async def test_members_without_a_report_are_named(view, autojump_clock, nursery)
     ]
 
 
+@pytest.mark.parametrize(
+    ("others", "is_noted"),
+    [((True, True), True), ((True, None), True), ((False, False), False), ((None, None), False)],
+)
+async def test_members_that_differ_on_acls_are_only_a_note(others, is_noted):
+    """A member reports None if it is of an older release, or serves no HTTP."""
+    view = MemoryNode(3)
+    view.remote_responders = {number: reporting(has_acl=has_acl) for number, has_acl in enumerate(others, 2)}
+    status = (await fetch(view, "GET", PATH)).json
+    assert status["verdict"] == "healthy"
+    assert any("ACL" in note and "n1" in note for note in status["notes"]) == is_noted
+    assert any("n3" in note for note in status["notes"]) == bool(others[1])
+
+
+async def test_a_node_without_http_has_no_acls_to_compare():
+    view = MemoryNode(2, http="off")
+    view.remote_responders[2] = reporting(has_acl=True)
+    assert (await fetch(view, "GET", PATH)).json["notes"] == []
+
+
 async def test_own_clock_can_be_the_wrong_one(view):
     view.remote_responders = dict.fromkeys(range(2, 6), reporting(skew_s=300))
     assert await findings(view) == [("clock-skew", "warning", "n1")]
