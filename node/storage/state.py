@@ -22,7 +22,7 @@ from shoal.node.storage.former_keyring import read_keyring
 from shoal.node.storage.key_file import read_key_file
 from shoal.node.storage.members import ClockReading, StoredMember
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, open_identity, remove_secret
-from shoal.node.storage.store import Inheritance, MetaKey, Store
+from shoal.node.storage.store import GivenSettings, Inheritance, MetaKey, Store
 from shoal.node.storage.tokens import ADMIN_TOKEN_NAME, TokenStore, open_tokens
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
@@ -93,6 +93,7 @@ class State:
         self._joined_ms = store.load_joined_ms()
         self.seeds = store.load_seeds()
         self.inheritance = store.load_inheritance()
+        self.given_settings = store.load_given_settings()
         self.files = DataFiles(store, identity, lambda: self.keyring, self._has_admin_token, self.inheritance)
         self._write_failure = ""
         """Why the last write of the queue failed; empty if it succeeded."""
@@ -199,6 +200,13 @@ class State:
         """Queue when this node found itself alone for no known reason, or None if it has contact again."""
         self.store.put_meta("alone_since", None if moment is None else msgspec.json.encode(moment))
         self.write_soon()
+
+    def put_given_settings(self, given: GivenSettings) -> None:
+        """Queue what the agent is configured with, unless that is stored already."""
+        if given != self.given_settings:
+            self.given_settings = given
+            self.store.put_meta("given_settings", msgspec.json.encode(given))
+            self.write_soon()
 
     def put_founder(self) -> None:
         """Queue that this node has started its cluster as the first of its seeds."""

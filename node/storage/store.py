@@ -39,7 +39,7 @@ _DELETE_UNUSED_ISSUERS = (
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
     "inheritance", "member_clock", "address", "founder", "left_behind", "loss_marks", "datacenter",
-    "datacenter_peers", "multi_site", "alone_since",
+    "datacenter_peers", "multi_site", "alone_since", "given_settings",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
@@ -108,6 +108,17 @@ class Inheritance(msgspec.Struct, frozen=True):
     license: str
 
 
+class GivenSettings(msgspec.Struct, frozen=True):
+    """What an agent was configured with: enough to notice that something is missing, but not to configure it."""
+
+    digests: dict[str, bytes] = {}
+    """A hash of each setting's value, by key."""
+    files: tuple[bytes, ...] = ()
+    """The absolute paths of the configuration files."""
+    definition_count: int = 0
+    """The number of services, checks and handlers in those files."""
+
+
 class Store(Database):
     """The database, with load and save methods for each kind of state."""
 
@@ -174,6 +185,12 @@ class Store(Database):
     def load_configured_tags(self) -> dict[str, str] | None:
         """Read the configured tags that the runtime changes apply to; None if an earlier release stored none."""
         return self._load_json("configured_tags", dict[str, str])
+
+    def load_given_settings(self) -> GivenSettings:
+        """Read what the last agent was configured with. It serves only a warning, so damage is not an error."""
+        with suppress(StoreError):
+            return self._load_json("given_settings", GivenSettings) or GivenSettings()
+        return GivenSettings()
 
     def load_license(self) -> str | None:
         """Read the license renewal that was applied at runtime, if any."""

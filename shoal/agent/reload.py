@@ -7,6 +7,7 @@ from dataclasses import replace
 import trio
 
 from shoal.agent.ca_key import KeyChange, find_key_change
+from shoal.agent.dropped_settings import record_reload
 from shoal.api.facade.facade import ReloadReport
 from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.schema import Kind, Setting, show_value
@@ -114,6 +115,7 @@ class Reloader:
                 node.authority = key.authority
         changes = (*self._describe_settings(fresh), *services, *handlers, *key.lines)
         self._applied = fresh
+        record_reload(node._state, fresh)
         self.on_applied(node.config)
         return changes
 

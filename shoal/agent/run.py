@@ -13,6 +13,7 @@ from importlib import import_module
 import trio
 
 from shoal.agent.activation import NO_SOCKETS, Inherited, match_sockets, take_sockets
+from shoal.agent.dropped_settings import warn_of_dropped_settings
 from shoal.agent.failure import KNOWN_FAILURES, report_failure
 from shoal.agent.handler_loader import Handlers, check_handlers
 from shoal.agent.local_url import url_for_commands
@@ -134,6 +135,7 @@ class _Agent:
                     self._record_certificate(self._certificate)
                     stack.enter_context(publish_url(node.config.data_dir, self._url))
                     self._announce(urls)
+                    warn_of_dropped_settings(node._state, self._config)
                     self._warn_of_sandbox()
                     handlers.is_listening.set()
                     replay_hangup()

@@ -83,6 +83,7 @@ def restore(file: Path, data_dir: Path) -> None:
             "or other members will reject this one"
         )
     )
+    print_text("A backup has no configuration files: start the agent with the same --config and flags as the original.")
     _print_tokens(restored.tokens)
     print_text(
         "Until it syncs with a member, this node also lacks later key rotations, and later revocations of members and "

@@ -44,6 +44,10 @@ may be running, or a missing default route. `shoal config show` prints each sett
 settings are reported, and take effect at the next restart. If the new configuration has an error, none of it is
 applied.
 
+An agent needs its settings at every start, except for keys, seeds and [those from a join token](join-tokens.md).
+If a start omits a setting that the previous one had, and its value changes as a result, the agent logs a warning and
+runs without it. If that turns ACLs off, every start warns until one sets `acl`, as `--acl` and `--no-acl` do.
+
 The files can also define [services and checks](services.md), using the field names of Consul's API. The agent registers
 them at startup and updates them on each reload:
 
