@@ -179,6 +179,10 @@ class NodeAnswer(NodeHealthAnswer):
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
 
+NO_DNS_NAME = "cannot be looked up in DNS"
+"""Part of a warning in `RegistrationAnswer`. Clients of every version recognize the warning by it."""
+
+
 class RegistrationAnswer(TypedDict):
     """A service that is registered on this node."""
 

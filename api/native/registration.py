@@ -4,6 +4,7 @@ from typing import Any
 
 import msgspec
 
+from shoal.api.answers.services import NO_DNS_NAME
 from shoal.api.facade.definition import read_definition
 from shoal.api.facade.service_health import NodeChecks
 from shoal.api.facade.tokens import Scope
@@ -79,7 +80,7 @@ class RegistrationRoutes(Handlers):
         answer = _answer(stored or service, self._checks())
         if not service.has_dns_name:
             name = quote_input(service.name)
-            warnings.append(f"{name} cannot be looked up in DNS, because it has a dot or is longer than 63 bytes")
+            warnings.append(f"{name} {NO_DNS_NAME}, because it has a dot or is longer than 63 bytes")
         if warnings:
             answer["warnings"] = warnings
         return json_response(request, answer)

@@ -65,7 +65,10 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
             print_text(f"shoal: {escape(warning)}", err=True)
     registered = []
     for definition in definitions:
-        registered.append(one := session.client.register(**definition))
+        name = definition.pop("name")
+        port = definition.pop("port", 0)
+        one = session.client._register(name, port, definition)  # without Python's warnings, since it prints its own
+        registered.append(one)
         for warning in one.get("warnings", ()):
             if not any(shown.endswith(warning) for shown in warnings):  # the agent repeats those about the file
                 print_text(f"shoal: {escape(warning)}", err=True)

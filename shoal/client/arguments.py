@@ -3,8 +3,10 @@
 from collections.abc import Callable, Mapping
 from typing import ParamSpec, TypeVar
 
+from shoal.api.answers.services import NO_DNS_NAME, RegistrationAnswer
 from shoal.client.error import ClientError
 from shoal.node import arguments
+from shoal.node.deprecation import warn_about_service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 
@@ -40,6 +42,11 @@ def check_index(index: object, advice: str) -> None:
     """Reject a name in the place of an index."""
     if index and not str(index).lstrip("-").isdigit():
         raise ClientError(f"index must be the index of an earlier response, not {index!r}: {advice}")
+
+
+def warn_about_registration(name: str, answer: RegistrationAnswer) -> None:
+    """Issue the agent's warnings about a definition. A name that DNS cannot resolve is valid, and causes none."""
+    warn_about_service(name, [one for one in answer.get("warnings", ()) if NO_DNS_NAME not in one])
 
 
 def as_query_values(what: str, value: object) -> list[str]:

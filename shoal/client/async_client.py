@@ -9,7 +9,8 @@ from functools import partial, wraps
 from pathlib import Path
 from typing import Concatenate, ParamSpec, Self, TypedDict, TypeVar, Unpack, overload
 
-from shoal.api.native.answers import MessageAnswer
+from shoal.api.native.answers import MessageAnswer, RegistrationAnswer
+from shoal.client.arguments import warn_about_registration
 from shoal.client.exchange import DEFAULT_URL, Params
 from shoal.client.http import SEND_TIMEOUT_S, Client
 from shoal.client.inbox import InboxReader
@@ -201,6 +202,12 @@ class AsyncClient:
         )
         return await run_in_thread(send)
 
+    async def register(self, /, name: str, port: int = 0, **fields: object) -> RegistrationAnswer:
+        """The async version of `Client.register`."""
+        answer = await run_in_thread(partial(self.client._register, name, port, fields))
+        warn_about_registration(name, answer)
+        return answer
+
     def member_events(self, index: int | None = None) -> AsyncGenerator[MemberEvent]:
         """Deprecated name for `watch` without `kinds`."""
         return _iterate(self.client.member_events(index))
@@ -265,7 +272,6 @@ class AsyncClient:
     nodes = _in_thread(Client.nodes)
     node = _in_thread(Client.node)
     registrations = _in_thread(Client.registrations)
-    register = _in_thread(Client.register)
     deregister = _in_thread(Client.deregister)
     retire_service = _in_thread(Client.retire_service)
     set_service_maintenance = _in_thread(Client.set_service_maintenance)

@@ -20,6 +20,7 @@ from shoal.client.arguments import (
     check_index,
     choose_timeout,
     member_filters,
+    warn_about_registration,
 )
 from shoal.client.error import ClientError
 from shoal.client.event_feed import EventFeed
@@ -368,8 +369,15 @@ class Client(HttpClient):
             client.register("web", 8080, tags=["v1"], checks=[{"tcp": "127.0.0.1:8080", "interval": "5s"}])
 
         `fields` are `id`, `address`, `tags`, `meta`, `checks`, `weights`, `tagged_addresses`, `socket_path`,
-        `required_tags` and `enable_tag_override`, as in a configuration file.
+        `required_tags` and `enable_tag_override`, as in a configuration file. The agent rejects any other field. A key
+        of a check that has no effect causes a `UserWarning`.
         """
+        answer = self._register(name, port, fields)
+        warn_about_registration(name, answer)
+        return answer
+
+    def _register(self, name: str, port: int, fields: Mapping[str, object]) -> answers.RegistrationAnswer:
+        """Register a service, and leave the warnings to a caller that may be in another thread."""
         body = as_definition(name, port, fields)
         return self.request("PUT", "/v1/cluster/registrations", body=body, answer=answers.RegistrationAnswer)
 

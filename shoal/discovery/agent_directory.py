@@ -52,7 +52,7 @@ class AgentDirectory:
         name, port, fields = registration
         checks = [*as_list(fields.get("checks")), PROCESS_CHECK]
         with _translating_errors():
-            self._client.register(name, port, **{**fields, "checks": checks})
+            self._client._register(name, port, {**fields, "checks": checks})
 
     def renew(self, registration: Registration) -> None:
         with _translating_errors():

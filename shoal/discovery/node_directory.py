@@ -48,7 +48,7 @@ class NodeDirectory:
 
     def register(self, registration: Registration) -> None:
         name, port, fields = registration
-        self._call(lambda node: node.register(name, port, **fields, is_temporary=True))
+        self._call(lambda node: node._register(name, port, {**fields, "is_temporary": True}))
 
     def renew(self, registration: Registration) -> None:
         """Do nothing, since the registration lasts as long as the node."""

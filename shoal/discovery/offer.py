@@ -23,6 +23,7 @@ from shoal.discovery.listener import Listener, find_listeners
 from shoal.discovery.opening import open_directory
 from shoal.discovery.os_thread import Flag, start_thread
 from shoal.node.arguments import as_definition, as_json, invalid
+from shoal.node.deprecation import warn_about_service
 from shoal.node.process.crash import has_output
 from shoal.protocol.error import InvalidRequest
 
@@ -59,16 +60,20 @@ class Offer:
 
     Raises:
         InvalidRequest: a field is invalid.
+
+    Warns:
+        UserWarning: a field is unknown or has no effect.
     """
 
     def __init__(self, source: Source, name: str, port: int, **fields: Any) -> None:
         definition = as_json(as_definition(name, port, fields))
-        _, checks, _ = read_definition(definition)
+        service, checks, warnings = read_definition(definition)
         if any(check.ttl_s for check in checks):  # an agent would count the renewals as their heartbeats
             raise InvalidRequest("an Offer cannot have TTL checks: use register() and heartbeat() for those")
         if not port:
             raise invalid("port", "the port that the server listens on", port)
         self._directory = open_directory(source)
+        warn_about_service(service.name, warnings)
         self._name = definition.pop("name")
         self._port = definition.pop("port")
         self._fields = definition

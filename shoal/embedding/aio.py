@@ -179,8 +179,12 @@ class Cluster(BaseCluster):
 
         Raises:
             InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.
+
+        Warns:
+            UserWarning: a field is unknown or has no effect; the service was registered without it.
         """
-        await self.ask(lambda node: node.register(name, port, **fields))
+        registered = await self.ask(lambda node: node._register(name, port, fields))
+        registered.warn()
 
     async def deregister(self, service_id: str) -> bool:
         """Remove one of this node's services, or retire a lost one. Returns False if there was neither."""

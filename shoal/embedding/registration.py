@@ -3,12 +3,13 @@
 import logging
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from shoal.api.facade import Facade
 from shoal.api.facade.definition import read_definition
 from shoal.api.facade.service_health import NodeChecks
 from shoal.node.arguments import as_definition, as_flag, as_json, as_list, as_text, as_texts, invalid
+from shoal.node.deprecation import warn_about_service
 from shoal.node.storage.services import TEMPORARY
 from shoal.protocol.catalog.check import CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition, NotTtl
@@ -18,7 +19,18 @@ from shoal.protocol.error import InvalidRequest
 _log = logging.getLogger("shoal.services")
 
 
-async def register(facade: Facade, name: str | Service, port: int, fields: Mapping[str, Any]) -> None:
+class Registered(NamedTuple):
+    """The name of a registered service, and the warnings about its definition."""
+
+    name: str
+    warnings: list[str]
+
+    def warn(self) -> None:
+        """Issue the warnings, as `warn_about_service` does."""
+        warn_about_service(self.name, self.warnings)
+
+
+async def register(facade: Facade, name: str | Service, port: int, fields: Mapping[str, Any]) -> Registered:
     """Register a service that is given by its fields or as a `Service`, with checks in either form too."""
     fields = dict(fields)
     owner = TEMPORARY if as_flag("is_temporary", fields.pop("is_temporary", False)) else ""
@@ -37,6 +49,7 @@ async def register(facade: Facade, name: str | Service, port: int, fields: Mappi
     await facade.services.register_service(service, [*checks, *typed], replace_checks=True, token_id=owner)
     for warning in warnings:
         _log.warning("service %r: %s", service.name, warning)
+    return Registered(service.name, warnings)
 
 
 async def heartbeat(facade: Facade, service_id: str, status: str, output: str) -> None:

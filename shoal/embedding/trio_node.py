@@ -4,7 +4,7 @@
 for `instances` and `register`.
 """
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from importlib import import_module
@@ -277,7 +277,6 @@ class Node(BaseNode):
             return
         raise TimeoutError(f"timed out after {timeout:g} s: {reason}")
 
-    @while_open
     async def register(self, /, name: str | Service, port: int = 0, **fields: object) -> None:
         """Register a service, replacing any service with the same ID and its checks. The node runs the checks.
 
@@ -291,8 +290,17 @@ class Node(BaseNode):
 
         Raises:
             InvalidRequest: a field is invalid or a limit is exceeded; nothing changed.
+
+        Warns:
+            UserWarning: a field is unknown or has no effect; the service was registered without it.
         """
-        await registration.register(self.facade, name, port, fields)
+        registered = await self._register(name, port, fields)
+        registered.warn()
+
+    @while_open
+    async def _register(self, name: str | Service, port: int, fields: Mapping[str, object]) -> registration.Registered:
+        """Register a service, and leave the warnings to a caller that may be in another thread."""
+        return await registration.register(self.facade, name, port, fields)
 
     @while_open
     async def deregister(self, service_id: str) -> bool:
