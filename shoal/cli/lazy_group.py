@@ -60,9 +60,9 @@ class CommandGroup(click.Group):
 
     def refuse(self, ctx: click.Context, name: str) -> None:
         """Exit with a usage error about an unknown command."""
-        from shoal.node.config.suggestion import suggest
+        from shoal.cli.hints import describe_unknown_command
 
-        ctx.fail(f"unknown command {name!r}{suggest(name, self.list_commands(ctx))}")
+        ctx.fail(describe_unknown_command(ctx, name, self.list_commands(ctx)))
 
 
 class LazyGroup(CommandGroup):

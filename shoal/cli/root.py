@@ -144,6 +144,25 @@ def _hiding_secrets(arguments: Sequence[str]) -> Iterator[None]:
         raise
 
 
+@contextmanager
+def _suggesting_options(arguments: Sequence[str]) -> Iterator[None]:
+    """Name the option that was probably meant in the error about an unknown one."""
+    try:
+        yield
+    except click.NoSuchOption as error:
+        from shoal.cli.hints import describe_unknown_option
+
+        if error.ctx is None:
+            raise
+        raise click.UsageError(describe_unknown_option(error.ctx, error), error.ctx) from None
+    except click.BadParameter as error:
+        from shoal.cli.hints import describe_misread_option
+
+        if error.ctx and error.param and (message := describe_misread_option(error.ctx, error.param, arguments)):
+            raise click.UsageError(message, error.ctx) from None
+        raise
+
+
 class Commands(LazyGroup):
     """The top-level group, which turns exceptions into messages and exit codes."""
 
@@ -165,22 +184,18 @@ class Commands(LazyGroup):
         return name, command, args
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        ctx.meta[_ARGUMENTS] = tuple(args)
-        with _hiding_secrets(ctx.meta[_ARGUMENTS]):
+        arguments = ctx.meta[_ARGUMENTS] = tuple(args)
+        with _hiding_secrets(arguments), _suggesting_options(arguments):
             return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
-        with _hiding_secrets(ctx.meta[_ARGUMENTS]):
+        arguments = ctx.meta[_ARGUMENTS]
+        with _hiding_secrets(arguments), _suggesting_options(arguments):
             return self._invoke_command(ctx)
 
     def _invoke_command(self, ctx: click.Context) -> Any:
         try:
             return super().invoke(ctx)
-        except click.NoSuchOption as error:
-            from shoal.node.config.suggestion import find_near
-
-            near = find_near(error.option_name, error.possibilities or ())  # click's own suggestions are too loose
-            raise click.NoSuchOption(error.option_name, error.message, near, error.ctx) from None
         except InvalidRequest as error:
             raise Failure(str(error)) from None
         except KeyboardInterrupt:
