@@ -73,10 +73,15 @@ def debug_config_answer(config: Config, http: Address | None) -> dict[str, Any]:
     """Return the `DebugConfig` section of /v1/agent/self, limited to the keys that clients read."""
     gossip = config.advertise or config.bind
     plain, encrypted = _http_ports(config, http)
+    dns = config.addresses("dns")
     return {
         "AdvertiseAddrLAN": gossip.host,
         "BindAddr": config.bind.host,
+        "ConnectEnabled": False,
+        "DNSAddrs": [f"{scheme}://{address}" for scheme in ("tcp", "udp") for address in dns],
+        "DNSPort": dns[0].port if dns else OFF,
         "EnableDebug": False,  # without it `consul debug` exits at once
+        "GRPCPort": OFF,
         "HTTPAddrs": [_url(http)] if http and plain != OFF else [],
         "HTTPPort": plain,
         "HTTPSAddrs": [_url(http)] if http and encrypted != OFF else [],

@@ -1,7 +1,6 @@
 """The real Nomad keeps a task on the last host of a cluster, although its template names a service that is gone."""
 
 import json
-import os
 import time
 from contextlib import ExitStack, suppress
 
@@ -10,35 +9,14 @@ import pytest
 from shoal.simulations.processes.network import why_not
 from tests.clients.client_process import find_program
 from tests.end_to_end.discovery.hosts import Site
+from tests.end_to_end.discovery.nomad_agent import nomad, start_nomad
 from tests.support.consul_cluster import print_figure
 from tests.support.polling import wait_until
-from tests.support.programs import run, running
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 RETRIES_S = 340.0
 """With its default backoff, Nomad kills a task after a lookup has failed for a little over five minutes."""
-ENVIRONMENT = {"NOMAD_ADDR": "http://127.0.0.1:4645", "CHECKPOINT_DISABLE": "1"}
-
-AGENT = """
-disable_update_check = true
-
-ports {
-  http = 4645
-}
-
-consul {
-  address = "127.0.0.1:8500"
-}
-
-client {
-  cpu_total_compute = 1000
-  options = {
-    "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean"
-    "driver.allowlist"     = "raw_exec"
-  }
-}
-"""
 
 JOB = """
 job "proxy" {
@@ -64,10 +42,6 @@ END
 """
 
 
-def nomad(*words):
-    return run(find_program("nomad"), *words, env=os.environ | ENVIRONMENT)
-
-
 def allocations():
     with suppress(json.JSONDecodeError):
         return json.loads(nomad("job", "allocs", "-json", "proxy").stdout)
@@ -84,12 +58,8 @@ def site(tmp_path):
 
 
 def start_job(site, directory):
-    (directory / "agent.hcl").write_text(AGENT)
+    start_nomad(site.stack, directory)
     (directory / "proxy.hcl").write_text(JOB)
-    command = [find_program("nomad"), "agent", "-dev", "-config", directory / "agent.hcl"]
-    command += ["-data-dir", directory / "nomad"]
-    site.stack.enter_context(running(command, log=directory / "nomad.log", env=os.environ | ENVIRONMENT))
-    wait_until("the client is ready", lambda: "ready" in nomad("node", "status").stdout, 60)
     site.stack.callback(nomad, "job", "stop", "proxy")
     assert nomad("job", "run", "-detach", directory / "proxy.hcl").returncode == 0
 

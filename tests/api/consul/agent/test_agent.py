@@ -326,6 +326,25 @@ async def test_self_reports_its_listen_addresses() -> None:
     assert (debug["HTTPSAddrs"], debug["HTTPSPort"]) == ([], -1)
 
 
+@pytest.mark.parametrize(
+    ("dns", "port", "urls"),
+    [
+        ("off", -1, []),
+        (
+            "10.0.0.1:53,[::1]:8600",
+            53,
+            ["tcp://10.0.0.1:53", "tcp://[::1]:8600", "udp://10.0.0.1:53", "udp://[::1]:8600"],
+        ),
+    ],
+)
+async def test_self_has_the_keys_that_nomad_fingerprints(dns: str, port: int, urls: list[str]) -> None:
+    view = MemoryNode()
+    view.dns = view.config.replace(dns=dns).dns
+    debug = (await fetch_consul(view, "GET", "/v1/agent/self")).json["DebugConfig"]
+    assert (debug["DNSPort"], debug["DNSAddrs"]) == (port, urls)
+    assert (debug["GRPCPort"], debug["ConnectEnabled"]) == (-1, False)
+
+
 @pytest.mark.usefixtures("direct_asgi")
 async def test_self_reports_only_an_https_port_under_tls(monkeypatch: pytest.MonkeyPatch) -> None:
     view = MemoryNode()
