@@ -66,6 +66,8 @@ RESOLVE_IN: Final = Parameter(
     " An empty value means the agent's.",
 )
 NO_SERVICES: Final = JsonList(())
+NOT_RUN: Final = "no agent runs the checks of an external node; to have one run, register the service on an agent"
+"""The output of an external node's failing check, unless its owner has given one."""
 
 Fields = dict[str, object]
 """The fields of a response, except its index."""
@@ -269,7 +271,7 @@ def show_node(catalog: CatalogView, node: CatalogNode, is_redacted: bool = False
     instances = (instance_answer(Instance(node, one, checks), checks.of_service(one.value)) for one in services)
     return {
         **_node_health(node, len(services), listed),
-        "checks": JsonList(check_answer(one.check) for one in checks.of_node),
+        "checks": JsonList(_listed_check_answer(node, one.check) for one in checks.of_node),
         "instances": JsonList(instances),
     }
 
@@ -307,11 +309,20 @@ def instance_answer(instance: Instance, checks: Iterable[ListedCheck]) -> Instan
         "tags": service.tags,
         "meta": dict(service.meta),
         "status": instance.status,
-        "checks": [check_answer(listed.check) for listed in checks],
+        "checks": [_listed_check_answer(node, listed.check) for listed in checks],
         "service": service.name,
         "maintenance": maintenance_answer(instance.node_checks.maintenance(service)),
         "datacenter": node.datacenter,
     }
+
+
+def _listed_check_answer(node: CatalogNode, check: Check) -> InstanceCheckAnswer:
+    """Return a check of any node, with an explanation if nothing else says why an external one is failing."""
+    answer = check_answer(check)
+    if node.is_external and not check.output:
+        is_failing = check.status is not CheckStatus.PASSING and not check.may_be_maintenance
+        answer["output"] = NOT_RUN if is_failing else ""
+    return answer
 
 
 def check_answer(check: Check) -> InstanceCheckAnswer:

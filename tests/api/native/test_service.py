@@ -10,6 +10,7 @@ from trio.testing import MockClock
 from shoal.api.facade.tokens import Scope
 from shoal.cli.root import shoal
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus
+from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
 from tests.api.http_client import HttpResponse, RawClient, fetch, fetch_app, make_app, serving
@@ -310,3 +311,25 @@ async def test_services_command_lists_and_watches(view: MemoryNode, monkeypatch:
         "web  3 instances  1 passing  1 warning  1 critical  b,v1,v2",
         "web  3 instances  2 passing  0 warning  1 critical  b,v1,v2",
     ]
+
+
+async def test_failing_check_of_an_external_node_says_that_no_agent_runs_it(view: MemoryNode) -> None:
+    """A monitor's own output is kept, and so is the empty output of a passing check or of a member's."""
+    checks = [
+        check("of-node", CRITICAL),
+        check("silent", CRITICAL, "pg"),
+        check("monitored", CRITICAL, "pg", "refused"),
+        check("fine", PASSING, "pg"),
+    ]
+    external = ExternalNode("db1", "10.0.0.50", "", "dc1")
+    await view.external.register(external, service("pg", "pg"), checks, replace_node=True)
+
+    (instance,) = (await fetch(view, "GET", f"{LIST}/pg")).json["instances"]
+    outputs = {one["id"]: one["output"] for one in instance["checks"]}
+    assert "external node" in outputs["silent"]
+    assert outputs == {"of-node": outputs["silent"], "silent": outputs["silent"], "monitored": "refused", "fine": ""}
+
+    node = (await fetch(view, "GET", "/v1/cluster/nodes/db1")).json
+    assert [one["output"] for one in node["checks"]] == [outputs["silent"]]
+    assert node["instances"] == [{**instance, "checks": [one for one in instance["checks"] if one["service_id"]]}]
+    assert "external node" not in (await fetch(view, "GET", WEB)).text
