@@ -25,7 +25,7 @@ from shoal.api.dns.zone import Options, Sources, Zone
 from shoal.api.facade import Facade
 from shoal.api.facade.metrics import DNS_RCODES, DnsStats
 from shoal.node.runtime.scheduler import Steps, run_job
-from shoal.node.view.read_policy import Api, Outcome, Result
+from shoal.protocol.catalog.read_policy import Api, Outcome, Result
 
 CACHE_SIZE_MAX: Final = 8 * 1024 * 1024
 """Approximate bytes of memory. The least recently used answers are evicted first."""

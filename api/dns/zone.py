@@ -26,9 +26,9 @@ from shoal.api.facade.lookup import Lookup, filter_offers, find, state_of
 from shoal.api.facade.service_health import HealthFilter, Instance
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
-from shoal.node.view.read_policy import Api, ReadState, Result, decide
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
+from shoal.protocol.catalog.read_policy import Api, ReadState, Result, decide
 from shoal.protocol.catalog.registration import OWN_SERVICE
 
 ALIASES_MAX: Final = 4

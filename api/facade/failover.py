@@ -19,8 +19,8 @@ from shoal.api.facade.service_health import Instance
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
-from shoal.node.view.read_policy import ReadState, Result
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.read_policy import ReadState, Result
 from shoal.protocol.datacenter_names import distinct_datacenters
 from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import SILENT

@@ -13,7 +13,7 @@ from shoal.api.facade.facade import Facade
 from shoal.api.facade.failover import FAILOVER_WATCHES, Selection
 from shoal.api.facade.service_health import HealthFilter, Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
-from shoal.node.view.read_policy import ReadState
+from shoal.protocol.catalog.read_policy import ReadState
 from shoal.protocol.catalog.registration import OWN_SERVICE
 
 

@@ -14,9 +14,9 @@ from shoal.api.facade.facade import Facade
 from shoal.api.facade.lookup import Lookup, as_registered, find
 from shoal.api.facade.service_health import Instance, read_instances
 from shoal.node.runtime.scheduler import Steps, gather
-from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.address import format_host_port, is_loopback, pack_host
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
+from shoal.protocol.catalog.read_policy import Api, Result
 
 
 class Target(NamedTuple):

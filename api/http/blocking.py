@@ -18,7 +18,7 @@ from shoal.api.http.pipeline import MustWait
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, is_native
 from shoal.node.runtime.scheduler import Backoff, Steps
-from shoal.node.view.read_policy import Api, Decision, Outcome, ReadState, Result, decide
+from shoal.protocol.catalog.read_policy import Api, Decision, Outcome, ReadState, Result, decide
 
 WAIT_DEFAULT_S: Final = 300.0
 WAIT_MAX_S: Final = 600.0

@@ -14,8 +14,8 @@ from shoal.api.http.request import Request
 from shoal.api.http.responses import Problem, Response, quote_input
 from shoal.api.native.answers import ClearedExpectationAnswer, ExpectationAnswer, ExpectationsAnswer
 from shoal.api.openapi.parameters import PRETTY
-from shoal.node.view.read_policy import Result
 from shoal.protocol.catalog.expectation import Expectation, Where
+from shoal.protocol.catalog.read_policy import Result
 
 
 class ExpectationChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -17,7 +17,7 @@ from shoal.api.native.member import member_answer
 from shoal.api.native.member_filter import FILTERS_MAX
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import Steps
-from shoal.node.view.read_policy import Result
+from shoal.protocol.catalog.read_policy import Result
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 

@@ -19,9 +19,9 @@ from shoal.api.native.cluster import MaintenanceChange
 from shoal.api.native.service import check_answer, maintenance_answer
 from shoal.api.openapi.parameters import PRETTY
 from shoal.node.runtime.scheduler import Steps
-from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.catalog.check import CheckKind, CheckStatus
 from shoal.protocol.catalog.definition import NotTtl
+from shoal.protocol.catalog.read_policy import Api, Result
 from shoal.protocol.catalog.service import NoSuchService, Service
 
 

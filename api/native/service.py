@@ -48,10 +48,10 @@ from shoal.api.native.answers import (
 from shoal.api.native.service_summary import datacenter_names, list_problems, summarize_services
 from shoal.api.openapi.parameters import INDEX, PASSING, PRETTY, SERVICE_TAG, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
-from shoal.node.view.read_policy import Result
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_reason
 from shoal.protocol.catalog.duration import parse_seconds
 from shoal.protocol.catalog.listed import ListedCheck
+from shoal.protocol.catalog.read_policy import Result
 
 LIST_WATCHES: Final = (TopicWatch("services"), TopicWatch("checks"))
 """What the list shows: the instances, and the status of all checks."""

@@ -26,7 +26,7 @@ from shoal.api.native.answers import TargetGroupAnswer
 from shoal.api.native.member_filter import FILTERS_MAX
 from shoal.api.openapi.parameters import PRETTY, SERVICE_TAG
 from shoal.node.runtime.scheduler import Steps
-from shoal.node.view.read_policy import Result
+from shoal.protocol.catalog.read_policy import Result
 from shoal.protocol.error import InvalidRequest
 
 SERVICE: Final = Parameter(

@@ -22,8 +22,8 @@ from shoal.api.http.blocking import index_of
 from shoal.api.nomad.answers import NomadEvent, NomadNode, NomadRegistration
 from shoal.api.nomad.service import NAMESPACE, available, registration
 from shoal.node.runtime.scheduler import yield_if_busy
-from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.catalog.check import NODE_MAINTENANCE_ID
+from shoal.protocol.catalog.read_policy import Api, Result
 
 SERVICE: Final = "Service"
 NODE: Final = "Node"

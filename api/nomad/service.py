@@ -39,8 +39,8 @@ from shoal.api.nomad.member import check_region
 from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
 from shoal.node.runtime.scheduler import Backoff, Steps, gather
-from shoal.node.view.read_policy import Result
 from shoal.protocol.catalog.listed import Indexed
+from shoal.protocol.catalog.read_policy import Result
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 

@@ -28,8 +28,8 @@ from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
 from shoal.node.view.member_list import MemberList
 from shoal.node.view.peer_feed import PeerFeed
-from shoal.node.view.read_policy import NOT_SYNCED, STOPPING
 from shoal.protocol.address import Address
+from shoal.protocol.catalog.read_policy import NOT_SYNCED, STOPPING
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.swim.effects import Expelled, LeaveEnded, PersistPresence, RestartAnnounced, SteppedDown, Synced
 from shoal.protocol.swim.peer_table import PRESENT, SILENT, FirstSync, View

@@ -9,8 +9,7 @@ Read `protocol.swim.peer_table` first. It is the state machine that this package
 
     peer_feed           turns the engine's effects into inputs of the state machine
     departure           says why a peer is gone
-    read_policy         decides whether a front end serves a result, marks it as partial, waits or fails
-    completeness        sums up the view as the input of that decision
+    completeness        sums up the view for `protocol.catalog.read_policy`, which decides what a front end sends
     route_guard         finds out when a list of services would cost a load balancer its routes
     isolation_grace     limits the time for which a node that is alone assumes that the fault is its own
     first_load          follows a starting node until it has the services of its members

@@ -22,8 +22,18 @@ from shoal.node.transport.driver import Driver
 from shoal.node.view.datacenters import PeerDatacenters
 from shoal.node.view.fact_count import Doubt
 from shoal.node.view.member_list import MemberList
-from shoal.node.view.read_policy import ISOLATED, STOPPING, Api, Decision, Guard, Knowledge, ReadState, Result, decide
 from shoal.node.view.route_guard import RouteGuard
+from shoal.protocol.catalog.read_policy import (
+    ISOLATED,
+    STOPPING,
+    Api,
+    Decision,
+    Guard,
+    Knowledge,
+    ReadState,
+    Result,
+    decide,
+)
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex
 from shoal.protocol.swim.peer_table import FirstSync, View

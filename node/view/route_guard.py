@@ -13,7 +13,7 @@ from shoal.node.view.datacenters import PeerDatacenters
 from shoal.node.view.first_load import FirstLoad
 from shoal.node.view.isolation_grace import IsolationGrace
 from shoal.node.view.member_list import MemberList
-from shoal.node.view.read_policy import Guard
+from shoal.protocol.catalog.read_policy import Guard
 from shoal.protocol.swim.peer_table import View
 
 

@@ -10,6 +10,7 @@
     horizon               what remains of the oldest deregistrations of external nodes
     registration          parses registrations in Consul's JSON format, using `fields`, `duration` and `text`
     dns                   names and tags that have a special meaning in DNS
+    read_policy           what a node sends while it may lack part of the catalog
     bounds                size limits
 
 Services and checks travel as signed facts (`protocol.wire.fact`). A fact's key is a one-letter prefix followed by

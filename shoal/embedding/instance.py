@@ -17,9 +17,9 @@ from shoal.node.arguments import (
 )
 from shoal.node.runtime.scheduler import Steps, gather, run_job
 from shoal.node.view.completeness import CatalogUnavailable
-from shoal.node.view.read_policy import Api, Result, decide
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.read_policy import Api, Result, decide
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId, parse_ulid
 

@@ -15,7 +15,7 @@ from shoal.embedding.instance import Instance as EmbeddedInstance
 from shoal.embedding.ring import Ring
 from shoal.embedding.trio_node import Node
 from shoal.node.runtime.host import running_on
-from shoal.node.view.read_policy import Api, Result
+from shoal.protocol.catalog.read_policy import Api, Result
 from shoal.protocol.ulid import format_ulid
 from shoal.simulations.histories.datacenter_reads import (
     dns_names,

@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import HealthFilter
 from shoal.embedding.trio_node import Node
-from shoal.node.view.read_policy import Api, Result, decide
 from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.read_policy import Api, Result, decide
 from shoal.simulations.scripting.node_names import NodeNames
 from shoal.simulations.scripting.truth import NONE, Instance, Offers, Reach
 

@@ -24,11 +24,11 @@ from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
 from shoal.api.openapi.parameters import DC, PRETTY
-from shoal.node.view.read_policy import Api, Result
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.external import ExternalNode
 from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.catalog.fields import Fields
+from shoal.protocol.catalog.read_policy import Api, Result
 from shoal.protocol.catalog.registration import (
     OF_COORDINATE,
     STATUS_BAD,

@@ -40,7 +40,7 @@ from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, Problem, Response
 from shoal.node.runtime.scheduler import Backoff, Steps
-from shoal.node.view.read_policy import Api, Decision, Result
+from shoal.protocol.catalog.read_policy import Api, Decision, Result
 
 COORDINATES: Final = TopicWatch("coordinates")
 

@@ -24,8 +24,8 @@ from shoal.api.http.request import QueryParameters, Request, parse_bool
 from shoal.api.http.responses import JSON_TYPE, Response
 from shoal.api.openapi.parameters import CACHED, CONSISTENT, DC, PRETTY, STALE, Index
 from shoal.node.runtime.scheduler import Steps, sort
-from shoal.node.view.read_policy import Api, Decision, Result, decide
 from shoal.protocol.address import pack_host
+from shoal.protocol.catalog.read_policy import Api, Decision, Result, decide
 from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 
 NEAR_CLIENT: Final = "_ip"

@@ -18,7 +18,7 @@ from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
 from shoal.node.transport.driver import VERY_LATE_S
 from shoal.node.transport.path_check import PathCheck
-from shoal.node.view.read_policy import Api, Result
+from shoal.protocol.catalog.read_policy import Api, Result
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.protocol.license.utc_time import DAY_S, format_utc
 from shoal.protocol.path_condition import PathCondition

@@ -11,7 +11,7 @@ import trio.testing
 from dns.rcode import Rcode
 
 from shoal.node.view.completeness import SYNC_WAIT_S
-from shoal.node.view.read_policy import Knowledge, ReadState
+from shoal.protocol.catalog.read_policy import Knowledge, ReadState
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import texts
 from tests.api.dns.upstream import Upstream, forwarding_client

@@ -24,7 +24,7 @@ from shoal.api.dns.upstream import PORTS_MAX, RESEND_S
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.runtime.sockets import bound_address
-from shoal.node.view.read_policy import Knowledge, ReadState
+from shoal.protocol.catalog.read_policy import Knowledge, ReadState
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.dns.client import Client, texts

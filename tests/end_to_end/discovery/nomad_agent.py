@@ -36,7 +36,8 @@ def nomad(*words):
 def start_nomad(stack, directory):
     """Run an agent until `stack` closes, with its data in `nomad` and its log in `nomad.log`."""
     (directory / "agent.hcl").write_text(AGENT)
-    command = [find_program("nomad"), "agent", "-dev", "-config", directory / "agent.hcl"]
+    # Nomad mounts a file system for each task. A mount namespace removes those when it ends.
+    command = ["unshare", "--mount", find_program("nomad"), "agent", "-dev", "-config", directory / "agent.hcl"]
     command += ["-data-dir", directory / "nomad"]
     stack.enter_context(running(command, log=directory / "nomad.log", env=os.environ | ENVIRONMENT))
     wait_until("the client is ready", lambda: "ready" in nomad("node", "status").stdout, 60)

@@ -12,8 +12,8 @@ from shoal.api.facade import Facade
 from shoal.api.http import blocking
 from shoal.embedding.instance import list_instances
 from shoal.node.view import completeness
-from shoal.node.view.read_policy import NOT_SYNCED
 from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.catalog.read_policy import NOT_SYNCED
 from shoal.protocol.swim import peer_table
 from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.peer_table import LIVE, FirstSync

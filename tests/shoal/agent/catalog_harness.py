@@ -8,9 +8,9 @@ from quart_trio import QuartTrio
 from shoal.api.facade.catalog import CatalogView
 from shoal.node.node import Node
 from shoal.node.services.catalog import Catalog
-from shoal.node.view.read_policy import Decision, Outcome, ReadState
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey, ExternalNode, Part
+from shoal.protocol.catalog.read_policy import Decision, Outcome, ReadState
 from shoal.protocol.catalog.service import Service, service_key
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind

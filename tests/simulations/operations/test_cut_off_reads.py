@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from shoal.node.view.read_policy import Api, Result
+from shoal.protocol.catalog.read_policy import Api, Result
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow

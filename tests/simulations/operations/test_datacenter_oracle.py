@@ -6,7 +6,7 @@ from shoal.api.facade.failover import Failover
 from shoal.api.facade.lookup import Lookup
 from shoal.api.facade.status import services
 from shoal.node.view.datacenters import PeerDatacenters
-from shoal.node.view.read_policy import ReadState
+from shoal.protocol.catalog.read_policy import ReadState
 from shoal.simulations.histories.history import History
 from shoal.simulations.histories.trial import HistoryTrial
 

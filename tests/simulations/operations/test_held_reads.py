@@ -5,7 +5,7 @@ import trio
 
 from shoal.node.runtime.host import running_on
 from shoal.node.transport.connection import StreamConnection
-from shoal.node.view.read_policy import NOT_SYNCED, Api, Result
+from shoal.protocol.catalog.read_policy import NOT_SYNCED, Api, Result
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow

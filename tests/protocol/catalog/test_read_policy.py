@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.view.read_policy import Api, Guard, Knowledge, Outcome, ReadState, Result, decide
+from shoal.protocol.catalog.read_policy import Api, Guard, Knowledge, Outcome, ReadState, Result, decide
 from tests.support import ROOT
 
 TABLE = Path(__file__).with_name("read_policy.txt")

@@ -5,8 +5,8 @@ host B runs the service `web`, and a load balancer reads the catalog from host A
 until it has synced. When A's firewall breaks, it declares B failed. In both cases `web` works, and A must not report
 that it has no healthy instance. But if B has really died, an error that never ends is just as harmful.
 
-A front end names its `Api` and the `Result` that it is about to send, and `completeness` supplies the `ReadState` of
-the result's datacenters. `decide` is a pure function of those. tests/node/view/read_policy.txt lists its outcome for
+A front end names its `Api` and the `Result` that it is about to send, and `node.view.completeness` supplies the
+`ReadState` of the result's datacenters. tests/protocol/catalog/read_policy.txt lists the outcome of `decide` for
 every input, so a change to the rules shows there as a diff.
 """
 
@@ -68,7 +68,7 @@ class Knowledge(Enum):
 
 
 class Guard(Enum):
-    """Whether this node is protecting the routes of load balancers to some datacenters. See `route_guard`."""
+    """Whether this node is protecting the routes of load balancers to some datacenters."""
 
     OFF = auto()
     ON = auto()
