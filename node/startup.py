@@ -15,6 +15,7 @@ from shoal.node.cluster.license import open_licensing, trusted_issuers
 from shoal.node.cluster.license_file import read_license_file
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.cluster.seeds import JoinRefused
+from shoal.node.cluster.stored_address import choose_address
 from shoal.node.config.config import Config
 from shoal.node.config.inherited import inherit_settings
 from shoal.node.exposed_files import warn_about_exposed_files
@@ -37,7 +38,7 @@ from shoal.node.tls.authority import load_authority
 from shoal.node.transport.driver import CipherLink, Driver
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls
 from shoal.node.transport.nonce_bytes import draw_nonce_bytes
-from shoal.node.transport.resolver import advertise_address, default_bind_host
+from shoal.node.transport.resolver import default_bind_host
 from shoal.node.transport.udp import DatagramSocket, bind_pair
 from shoal.node.version import VERSION
 from shoal.protocol.address import Address
@@ -180,7 +181,7 @@ async def _start(config: Config, node_type: type[Node], serves_http: bool) -> As
             config = inherit_settings(config, state.inheritance.settings)
         datagrams, listener = bind_pair(_choose_bind(config, state))
         with listener, closing(datagrams):
-            advertised = advertise_address(datagrams.address, config.advertise)
+            advertised = choose_address(datagrams.address, config.advertise, state)
             node = await _make_node(
                 config, state, datagrams, advertised, node_type, has_redeemed_token, serves_http, check_tls
             )

@@ -62,6 +62,10 @@ SPARE_TOKEN_FILE_NAME = "spare-token.id"
 """The ID of a join token that this node had as a member and did not need. After a leave, that token is not new."""
 
 _ADVICE = "create another with `shoal join-token create`"
+_UNREACHABLE_ADVICE = (
+    "check that it is running and that its TCP port is open. If that address is on the wrong network, "
+    "restart the issuer with --advertise, and create another token"
+)
 _REJECTIONS = {
     Rejection.USED: f"it has already been used: {_ADVICE}",
     Rejection.EXPIRED: f"it has expired: {_ADVICE}",
@@ -299,7 +303,7 @@ async def _fetch_patiently(name: str, token: JoinToken, identity: Identity, retr
             reason = str(error)
         problem = f"cannot reach the join token's issuer at {token.address}: {reason or 'no response'}"
         if trio.current_time() >= deadline:
-            raise InvalidRequest(f"{problem}; check that it is running and that its TCP port is open, then try again")
+            raise InvalidRequest(f"{problem}; {_UNREACHABLE_ADVICE}")
         if problem != reported:
             _log.warning("%s; retrying for up to %g s", reported := problem, retry_s)
         await trio.sleep(RETRY_EVERY_S)

@@ -39,7 +39,7 @@ _DELETE_UNUSED_ISSUERS = (
 MetaKey = Literal[
     "reserve", "left", "joined_ms", "lone", "dismissed", "tags", "configured_tags", "display_name", "license",
     "inheritance", "member_clock", "address", "founder", "left_behind", "loss_marks", "datacenter",
-    "datacenter_peers", "multi_site", "alone_since", "given_settings",
+    "datacenter_peers", "multi_site", "alone_since", "known_hosts", "given_settings",
 ]  # fmt: skip
 RunKey = tuple[MemberId, int]
 """A sender of user events, and one start of its process."""
@@ -169,6 +169,14 @@ class Store(Database):
     def put_address(self, address: Address) -> None:
         """Queue the address at which the members know this node."""
         self.put_meta("address", msgspec.json.encode(address))
+
+    def load_known_hosts(self) -> list[str]:
+        """Read the IP addresses that this node has chosen for itself, in order of preference."""
+        return self._load_json("known_hosts", list[str]) or []
+
+    def put_known_hosts(self, hosts: list[str]) -> None:
+        """Queue those addresses."""
+        self.put_meta("known_hosts", msgspec.json.encode(hosts) if hosts else None)
 
     def load_display_name(self) -> str | None:
         """Read the display name that was set for this node at runtime, if any."""

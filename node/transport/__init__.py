@@ -1,7 +1,7 @@
 """The node's sockets, and the driver that connects them to the engine.
 
 Start with `driver`. Datagrams: `udp`, `idle_loop` and `nonce_bytes`. Streams: `tcp`, `connection`, `stream_slots` and
-`contact_refusals`. Diagnosis: `pending_ping` and `path_check`. Addresses: `resolver`, `address_watch`,
+`contact_refusals`. Diagnosis: `pending_ping` and `path_check`. Addresses: `resolver`, `known_hosts`, `address_watch`,
 `address_conflict` and `mdns`.
 
 `http` is the client for outgoing HTTP requests.

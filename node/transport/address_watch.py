@@ -2,13 +2,15 @@
 
 Members send every datagram, even an ack, to the advertised address. While datagrams arrive, the address works, and
 suspicions have another cause, such as a stall. An address that stops working is replaced by the one on the route to the
-members. That differs from the default route's if, for example, a VPN is up.
+members. That differs from the default route's if, for example, a VPN is up. The node returns to the former address when
+the machine has that, or its link, again. `node.cluster.address_trial` handles one that has never worked.
 
 A temporary or deprecated IPv6 address is replaced before it expires, as soon as the route has a better one.
 """
 
 import logging
-from collections import Counter, deque
+from collections import deque
+from collections.abc import Sequence
 from ipaddress import ip_address
 from typing import NamedTuple
 
@@ -17,8 +19,9 @@ import trio
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.runtime.stable_address import STABLE, find_drawbacks
 from shoal.node.transport.driver import Driver
-from shoal.node.transport.resolver import advertise_address, ip_versions, is_own_host, is_wildcard, source_host
-from shoal.protocol.address import Address, is_loopback
+from shoal.node.transport.known_hosts import ROUTES_MAX, KnownHosts, is_detected, route_hosts
+from shoal.node.transport.resolver import advertise_address, is_own_host, is_wildcard, source_host
+from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Refuted
 
@@ -27,8 +30,6 @@ CHECK_INTERVAL_S = 10.0
 REFUTATIONS_MIN = 3
 """Refutations within the window that suggest a wrong address. Packet loss alone causes one or two."""
 REFUTATION_WINDOW_S = 60.0
-ROUTES_MAX = 16
-"""The most recent contacts whose routes are looked up to choose a new address."""
 
 _log = logging.getLogger("shoal.address")
 
@@ -42,14 +43,24 @@ class _Refutation(NamedTuple):
 class AddressWatch:
     """Follows the machine's address if none is configured, and warns about a configured one that seems wrong."""
 
-    def __init__(self, driver: Driver, advertise: Address | None, record_lock: trio.Lock) -> None:
+    def __init__(
+        self, driver: Driver, advertise: Address | None, record_lock: trio.Lock, known_hosts: KnownHosts | None = None
+    ) -> None:
         """`advertise` is the configured address, if any. `record_lock` guards changes to this node's record."""
         self._driver = driver
         self._bound = driver.datagrams.address
-        self._follows_route = advertise is None and is_wildcard(self._bound)
+        self.is_detected = is_detected(self._bound, advertise)
+        self.known_hosts = known_hosts or KnownHosts()
+        self._unrouted_host = ""
+        """The host that the node left because nothing arrived there, as when the link of its interface is down."""
         self._record_lock = record_lock
         self._refutations: deque[_Refutation] = deque(maxlen=REFUTATIONS_MIN)
         driver.subscribe(lambda _: self._refutations.append(_Refutation(driver.now, self._received_count)), Refuted)
+
+    @property
+    def advertised(self) -> Address:
+        """The address in this node's record."""
+        return self._driver.engine.local.profile.address
 
     @property
     def seems_unreachable(self) -> bool:
@@ -65,6 +76,10 @@ class AddressWatch:
 
     async def run(self) -> None:
         """Check the address every 10 s, until canceled."""
+        if self.is_detected:
+            self.known_hosts.use(self.advertised.host)
+        else:
+            self.known_hosts.clear()
         while True:
             await sleep_until_due(CHECK_INTERVAL_S)
             async with self._record_lock:
@@ -72,9 +87,9 @@ class AddressWatch:
 
     def check(self) -> None:
         """Replace the advertised address if it has stopped working or will expire, or else warn if it seems wrong."""
-        advertised = self._driver.engine.local.profile.address
-        if self._follows_route and (found := self._choose_address(advertised)) != advertised:
-            self._move(advertised, found)
+        advertised = self.advertised
+        if self.is_detected and (found := self._choose_host(advertised.host)) != advertised.host:
+            self._follow(advertised.host, found)
         elif not is_wildcard(self._bound) and not is_own_host(self._bound.host):
             _log.warning("this machine no longer has the address %s: restart with a different --bind", self._bound.host)
         elif self.seems_unreachable:
@@ -84,45 +99,69 @@ class AddressWatch:
                 advertised,
             )
 
-    def _choose_address(self, advertised: Address) -> Address:
-        """Return the address to advertise from now on, which is usually the current one."""
-        if self._has_stopped_working(advertised):
-            return self._find_address(advertised)
-        current_ip = ip_address(advertised.host)
+    def _choose_host(self, current: str) -> str:
+        """Return the host to advertise from now on, which is usually the current one."""
+        if better := self.known_hosts.find_better(current, self._bound):
+            return better
+        if self._has_stopped_working(current):
+            return self._find_host(current)
+        if self._unrouted_host and self._hosts_toward_contacts()[:1] == [self._unrouted_host]:
+            return self._unrouted_host
+        current_ip = ip_address(current)
         drawbacks = find_drawbacks(current_ip)
         if drawbacks == STABLE:
-            return advertised
-        found = self._find_address(advertised)
-        found_ip = ip_address(found.host)
+            return current
+        found_ip = ip_address(self._find_host(current))
         is_better = found_ip.version == current_ip.version and find_drawbacks(found_ip) < drawbacks
-        return found if is_better else advertised
+        return str(found_ip) if is_better else current
 
-    def _has_stopped_working(self, advertised: Address) -> bool:
+    def _has_stopped_working(self, host: str) -> bool:
         """Return whether the machine lost the address, or no datagram arrived throughout the recent suspicions."""
-        if not is_own_host(advertised.host):
-            return True
+        return not is_own_host(host) or self._is_silent
+
+    @property
+    def _is_silent(self) -> bool:
         return self.seems_unreachable and self._refutations[0].received_count == self._received_count
 
-    def _find_address(self, advertised: Address) -> Address:
-        """Return the address on the route to most contacts, or else on the default route, or else `advertised`."""
-        book = self._driver.engine.context.book
-        versions = ip_versions(self._bound)
-        contacts = filter(None, map(book.get, book.ids()[-ROUTES_MAX:]))
-        sources = Counter(filter(None, (source_host(contact.address.host) for contact in contacts)))
-        for host, _ in sources.most_common():
-            if ip_address(host).version in versions and not is_loopback(host):
-                return Address(host, self._bound.port)
+    def _find_host(self, current: str) -> str:
+        """Return the host on the route to most contacts, or else on the default route, or else the current one."""
+        if hosts := self._hosts_toward_contacts():
+            return hosts[0]
         try:
-            return advertise_address(self._bound, None)
+            return advertise_address(self._bound, None).host
         except InvalidRequest:
-            return advertised
+            return current
 
-    def _move(self, advertised: Address, found: Address) -> None:
-        driver = self._driver
-        try:
-            driver.perform(driver.engine.set_address(driver.now, found))
-        except InvalidRequest as error:
-            _log.warning("the new address %s cannot be advertised: %s", found, error)
+    def _hosts_toward_contacts(self) -> list[str]:
+        book = self._driver.engine.context.book
+        contacts = filter(None, map(book.get, book.ids()[-ROUTES_MAX:]))
+        return self.hosts_toward([contact.address.host for contact in contacts])
+
+    def hosts_toward(self, peers: Sequence[str]) -> list[str]:
+        """Return this machine's hosts on the routes to some others that it can advertise, the most common first."""
+        return route_hosts(self._bound, map(source_host, peers))
+
+    def _follow(self, old: str, new: str) -> None:
+        """Move to another host, and remember whether to return to the old one."""
+        is_lost = not is_own_host(old)
+        is_unrouted = self._is_silent and not is_lost
+        if not self.move(new, "this machine's address changed"):
             return
+        self._unrouted_host = old if is_unrouted else ""
+        if is_lost:
+            self.known_hosts.use(new)
+        else:
+            self.known_hosts.replace(old, new)
+
+    def move(self, host: str, reason: str) -> bool:
+        """Advertise another host, and return whether that was possible. The caller holds the record's lock."""
+        driver = self._driver
+        old, new = self.advertised, Address(host, self._bound.port)
+        try:
+            driver.perform(driver.engine.set_address(driver.now, new))
+        except InvalidRequest as error:
+            _log.warning("the new address %s cannot be advertised: %s", new, error)
+            return False
         self._refutations.clear()
-        _log.warning("this machine's address changed: advertising %s instead of %s", found, advertised)
+        _log.warning("%s: advertising %s instead of %s", reason, new, old)
+        return True

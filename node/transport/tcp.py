@@ -23,7 +23,7 @@ from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.stream_slots import StreamSlots
 from shoal.node.transport.udp import describe_error, open_socket
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, canonical_host
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
@@ -84,6 +84,8 @@ class StreamServer:
         """Returns the secrets of this node's join tokens, by key ID."""
         self._redeem = redeem
         """Returns the frame for a peer that has authenticated with one of them."""
+        self.on_accepted: Callable[[str, str], None] | None = None
+        """Receives the local and the remote IP address of each incoming stream that a member has authenticated."""
         self.refusals = ContactRefusals()
         self.address_conflict = AddressConflict(driver)
         self.handshakes: Counter[str] = Counter()
@@ -245,7 +247,7 @@ class StreamServer:
             connection.scope.deadline = trio.current_time() + STREAM_LONGEST_S
             with self._driver.supervisor.contain(__name__):
                 with connection.scope:
-                    await self._serve(number, connection, dialled)
+                    await self._serve(stream, number, connection, dialled)
                 if connection.scope.cancelled_caught:
                     self._report_closed(number, None, "the stream timed out")
                 return
@@ -256,13 +258,17 @@ class StreamServer:
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
 
-    async def _serve(self, number: int, connection: StreamConnection, dialled: Dial | None) -> None:
+    async def _serve(
+        self, stream: trio.SocketStream, number: int, connection: StreamConnection, dialled: Dial | None
+    ) -> None:
         try:
             await self._open(connection, dialled)
             self.handshakes["ok"] += 1
             if (holder := connection.token_holder) is not None:
                 await connection.hand_over(await self._redeem(holder))
                 raise ConnectionEnded("the peer presented a join token")
+            if dialled is None:
+                self._report_accepted(stream)
             if connection.is_watch:
                 self._slots.close(number)
                 connection.scope.deadline = math.inf
@@ -273,6 +279,15 @@ class StreamServer:
             if not self._record_refusal(dialled, ended):
                 self._log_if_revoked(ended, connection)
             self._report_closed(number, ended.refusal, str(ended), ended.is_self)
+
+    def _report_accepted(self, stream: trio.SocketStream) -> None:
+        if self.on_accepted is None:
+            return
+        try:
+            local, remote = stream.socket.getsockname()[0], stream.socket.getpeername()[0]
+        except OSError:  # the peer has reset the connection
+            return
+        self.on_accepted(canonical_host(local), canonical_host(remote))
 
     async def _open(self, connection: StreamConnection, dialled: Dial | None) -> None:
         """Perform the handshake. Even one that fails may reveal an address conflict."""

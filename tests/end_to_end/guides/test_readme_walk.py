@@ -231,7 +231,7 @@ def test_readme_installs_and_joins_two_machines(tmp_path: Path) -> None:
     section = re.search(r"^## Install\n(.*?)^## ", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
     assert section is not None
     commands = re.findall(r"^    (.+)$", section[1], re.MULTILINE)
-    places = {"/opt/shoal": f"{tmp_path}/shoal"}
+    places = {"/opt/shoal": f"{tmp_path}/shoal", "ADDRESS": "127.0.0.1"}
     source, environ = copy_source(tmp_path / "source"), _environ()
     running: list[Terminal] = []
     try:

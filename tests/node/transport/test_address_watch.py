@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.transport import address_watch, resolver
+from shoal.node.transport import address_watch, known_hosts, resolver
 from shoal.node.transport.address_watch import REFUTATION_WINDOW_S, REFUTATIONS_MIN, AddressWatch
 from shoal.protocol.address import Address
 from shoal.protocol.swim.effects import Changed, ChangeKind, PersistContact, Refuted
@@ -204,3 +204,30 @@ async def test_expiring_address_is_replaced_while_it_still_works(
     node.driver.perform(node.engine.set_address(node.driver.now, old))
     watch.check()
     assert advertised(node) == (new if moves else old)
+
+
+@pytest.mark.parametrize("fault", ["lost", "link down"])
+async def test_node_returns_to_its_address(make, own_hosts, monkeypatch, fault):
+    node, watch = make()
+    add_peer(node)
+    watch.known_hosts.use(OLD)
+    routes = {OLD: OLD, VPN: VPN, "10.0.0.1": VPN}
+    for module in (address_watch, known_hosts):
+        monkeypatch.setattr(module, "source_host", routes.get)
+        monkeypatch.setattr(module, "is_own_host", own_hosts.__contains__)
+    own_hosts.add(VPN)
+    if fault == "lost":
+        own_hosts.remove(OLD)
+    else:
+        node.driver.perform([Refuted()] * REFUTATIONS_MIN)
+    for _ in range(2):
+        watch.check()
+        assert advertised(node) == Address(VPN, PORT)
+
+    own_hosts.add(OLD)
+    routes["10.0.0.1"] = OLD
+    watch.check()
+    assert advertised(node) == Address(OLD, PORT)
+    routes["10.0.0.1"] = VPN
+    watch.check()
+    assert advertised(node) == Address(OLD, PORT), "a route alone is no evidence"

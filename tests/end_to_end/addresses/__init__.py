@@ -1,0 +1,1 @@
+"""Which address an agent advertises on a host with several networks."""

@@ -1,0 +1,128 @@
+"""The evidence on which a node tries another address. tests/end_to_end/addresses has the same on real networks."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from shoal.node.cluster.address_trial import JOINS_MIN, PATIENCE_INTERVALS, AddressTrial
+from shoal.node.cluster.attempt import Attempt
+from shoal.node.transport import address_watch
+from shoal.node.transport.address_watch import AddressWatch
+from shoal.protocol.address import Address
+from tests.node.node_harness import NodeHarness
+
+PORT = 7946
+PUBLIC, PRIVATE, SEED = "198.51.100.2", "10.0.0.2", Address("10.0.0.1", PORT)
+
+
+class Host:
+    """A node at its public address, with one live peer on the private network."""
+
+    def __init__(self, known_at, advertise):
+        self.node = NodeHarness("n1", PORT)
+        self.node.driver.perform(self.node.engine.set_address(self.node.driver.now, Address(PUBLIC, PORT)))
+        self.node.datagrams.address = Address("0.0.0.0", PORT)
+        self.peer = NodeHarness("n2", PORT + 1, self.node.keyring)
+        self.watch = AddressWatch(self.node.driver, advertise, trio.Lock())
+        self.trial = AddressTrial(self.node.driver, self.watch, trio.Lock(), known_at)
+
+    @property
+    def address(self):
+        return self.watch.advertised.host
+
+    async def join(self, *acks):
+        """Join a seed whose pings get these acks, and none after them."""
+        results = iter(acks)
+
+        async def join(_):
+            return Attempt(self.peer.identity.id, datagrams_reach=next(results, False))
+
+        self.node.meet(self.peer)
+        assert (await self.trial.join(join, SEED)).joined
+
+    def is_reached_at(self, host):
+        self.trial.handle_accepted(host, SEED.host)
+
+    async def wait(self, intervals):
+        await trio.sleep(intervals * self.node.engine.context.settings.probe_interval_s)
+
+
+@pytest.fixture(autouse=True)
+def private_route(monkeypatch):
+    monkeypatch.setattr(address_watch, "source_host", lambda _: PRIVATE)
+
+
+@asynccontextmanager
+async def running(known_at=None, advertise=None):
+    host = Host(known_at, advertise)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(host.trial.run)
+        yield host
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("reached_at", "final"), [([PRIVATE], PRIVATE), ([], PUBLIC), ([PRIVATE, PUBLIC, PRIVATE], PUBLIC)]
+)
+async def test_trial_is_kept_only_if_it_helps(autojump_clock, reached_at, final):
+    async with running() as host:
+        await host.join()
+        assert host.address == PRIVATE
+        for local in reached_at:
+            host.is_reached_at(local)
+            await host.wait(2)
+        await host.wait(PATIENCE_INTERVALS + 1)
+        assert host.address == final
+        await host.join()
+        await host.wait(PATIENCE_INTERVALS / 2)
+        assert host.address == final
+
+
+async def test_address_that_a_member_has_reached_stays(autojump_clock):
+    async with running() as host:
+        host.is_reached_at(PUBLIC)
+        await host.join()
+        host.is_reached_at(PRIVATE)
+        await host.wait(PATIENCE_INTERVALS + 2)
+        assert host.address == PUBLIC
+
+
+async def test_configured_address_stays(autojump_clock):
+    async with running(advertise=Address(PUBLIC, PORT)) as host:
+        await host.join()
+        await host.wait(PATIENCE_INTERVALS + 2)
+        assert host.address == PUBLIC
+
+
+async def test_route_to_the_seed_alone_is_no_evidence(autojump_clock):
+    async with running() as host:
+        await host.join(True)
+        await host.wait(PATIENCE_INTERVALS + 2)
+        assert host.address == PUBLIC
+
+
+@pytest.mark.parametrize(
+    ("known_at", "acks"), [(Address(PUBLIC, PORT), []), (None, [False] * (JOINS_MIN - 1) + [True])]
+)
+@pytest.mark.parametrize("is_reached", [False, True])
+async def test_weaker_evidence_gives_the_members_more_time(autojump_clock, known_at, acks, is_reached):
+    async with running(known_at) as host:
+        await host.join(*acks)
+        await host.wait(PATIENCE_INTERVALS - 3)
+        assert host.address == PUBLIC
+        if is_reached:
+            host.is_reached_at(PUBLIC)
+        await host.wait(5)
+        assert host.address == (PUBLIC if is_reached else PRIVATE)
+
+
+async def test_seed_waits_only_while_it_has_a_live_member(autojump_clock):
+    async with running() as host:
+        host.is_reached_at(PRIVATE)
+        await host.wait(10 * PATIENCE_INTERVALS)
+        host.node.meet(host.peer)
+        await host.wait(PATIENCE_INTERVALS - 2)
+        assert host.address == PUBLIC
+        await host.wait(4)
+        assert host.address == PRIVATE
