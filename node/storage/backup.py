@@ -11,7 +11,6 @@ import gzip
 import io
 import os
 import shutil
-import sqlite3
 import tarfile
 import zlib
 from collections.abc import Mapping
@@ -22,14 +21,15 @@ from typing import IO, BinaryIO, NamedTuple, cast
 
 from shoal.node.process.regular_file import open_file, read_start
 from shoal.node.storage.data_files import KEY_FILE_NAME, renew_inheritance_file
-from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
-from shoal.node.storage.error import StoreError, describe_os_error, describe_sqlite_error, store_errors
+from shoal.node.storage.database import DATABASE_NAME
+from shoal.node.storage.error import StoreError, describe_os_error, store_errors
 from shoal.node.storage.file import create_file, draft_of, publish
-from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, ROOT, explain_exposure, is_read_only
+from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, ROOT, explain_exposure
 from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import BUSY_TIMEOUT_S, connect, finish_draft
+from shoal.node.storage.schema import check_integrity, connect, finish_draft
 from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, read_secret, write_secret
+from shoal.node.storage.snapshot import open_snapshot
 from shoal.node.storage.state import find_cluster
 from shoal.node.storage.store import Store
 from shoal.node.storage.token_inventory import ListedToken, list_tokens
@@ -70,10 +70,9 @@ def write_backup(data_dir: Path, file: Path) -> Identity:
     target = Path(os.path.realpath(file))
     with store_errors(file):
         _check_replaceable(file)
-        with TemporaryDirectory(dir=target.parent, prefix=".shoal-") as scratch:
-            snapshot = Path(scratch, "snapshot")
-            draft = Path(scratch, "draft")
-            _copy_database(database, snapshot, file)
+        with open_snapshot(database, target.parent) as (snapshot, connection):
+            with store_errors(database, "read"):
+                check_integrity(connection, database)
             found = {
                 KEY_FILE_NAME: key_file,
                 ADMIN_TOKEN_FILE_NAME: read_secret(data_dir / ADMIN_TOKEN_FILE_NAME),
@@ -81,8 +80,10 @@ def write_backup(data_dir: Path, file: Path) -> Identity:
             }
             secrets = {name: data for name, data in found.items() if data is not None}
             identity = _check(secrets, data_dir, has_database=True)
-            _pack(secrets, snapshot, draft)
-            publish(draft, target)
+            with TemporaryDirectory(dir=target.parent, prefix=".shoal-") as scratch:
+                draft = Path(scratch, "draft")
+                _pack(secrets, snapshot, draft)
+                publish(draft, target)
     return identity
 
 
@@ -93,35 +94,10 @@ def _check_replaceable(file: Path) -> None:
             raise StoreError(f"{file} is not a backup and will not be overwritten: choose a different name")
 
 
-def _copy_database(path: Path, snapshot: Path, backup: Path) -> None:
-    """Take a consistent snapshot of a live database. `backup` is the path to name in write errors.
-
-    SQLite creates files next to a database even to read it. On a read-only file system, which is how Linux remounts a
-    failing disk, the files are therefore copied first.
-    """
-    source = path
-    if is_read_only(path.parent):
-        source = snapshot.with_name(path.name)
-        for file in (path, path.with_name(path.name + LOG_SUFFIX)):
-            if file.exists():
-                shutil.copyfile(file, snapshot.with_name(file.name))
-    try:
-        with (
-            closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=rw", uri=True, timeout=BUSY_TIMEOUT_S)) as live,
-            closing(sqlite3.connect(f"{snapshot.as_uri()}?nolock=1", uri=True)) as copy,  # for network shares
-        ):
-            copy.execute("PRAGMA journal_mode = OFF")
-            copy.execute("PRAGMA synchronous = OFF")
-            live.backup(copy)
-    except sqlite3.Error as error:
-        is_write = getattr(error, "sqlite_errorcode", None) in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_WRITE)
-        raise StoreError(describe_sqlite_error(error, backup if is_write else path)) from None
-
-
-def _pack(secrets: Secrets, database: Path, file: Path) -> None:
+def _pack(secrets: Secrets, database: IO[bytes], file: Path) -> None:
     with create_file(file) as packed, tarfile.open(fileobj=packed, mode="w|gz") as archive:
 
-        def add(name: str, size: int, content: BinaryIO) -> None:
+        def add(name: str, size: int, content: IO[bytes]) -> None:
             entry = tarfile.TarInfo(name)
             entry.size = size
             entry.mode = 0o600
@@ -129,8 +105,9 @@ def _pack(secrets: Secrets, database: Path, file: Path) -> None:
 
         for name, data in secrets.items():
             add(name, len(data), io.BytesIO(data))
-        with database.open("rb") as content:
-            add(DATABASE_NAME, database.stat().st_size, content)
+        size = database.seek(0, os.SEEK_END)
+        database.seek(0)
+        add(DATABASE_NAME, size, database)
 
 
 def restore_backup(file: Path, data_dir: Path) -> Restored:

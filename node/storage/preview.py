@@ -1,17 +1,15 @@
 """A dry run of opening a data directory, without locking or changing it. An agent may be running there."""
 
 import os
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
-from shoal.node.process.regular_file import open_file
-from shoal.node.storage.database import DATABASE_NAME, LOG_SUFFIX
+from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.error import StoreError, describe_os_error, store_errors
 from shoal.node.storage.file_access import INNER_NAME, can_others_write, is_read_only
 from shoal.node.storage.lock import DirectoryLock, check_volume
-from shoal.node.storage.schema import BUSY_TIMEOUT_S, check_database, migrate
+from shoal.node.storage.schema import check_database, migrate
 from shoal.node.storage.secret_file import read_admin_token, read_identity
+from shoal.node.storage.snapshot import load_snapshot
 from shoal.node.storage.store import Store
 
 
@@ -36,9 +34,10 @@ def preview_store(data_dir: Path) -> Store | None:
     path = directory / DATABASE_NAME
     if not os.access(path, os.R_OK):
         return None
-    copy = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+    copy = load_snapshot(path)
     try:
-        _copy_database(path, copy)
+        with store_errors(path, "read"):
+            check_database(copy, path)
         migrate(copy, path)
     except StoreError:
         copy.close()
@@ -64,13 +63,3 @@ def _check_directory(data_dir: Path) -> None:
     is_another_users = nearest == data_dir and nearest.stat().st_uid != os.geteuid()
     if is_read_only(nearest) or not (is_another_users or os.access(nearest, os.W_OK | os.X_OK)):
         raise StoreError(f"the data directory {data_dir} cannot be used: {nearest} is not writable")
-
-
-def _copy_database(path: Path, copy: sqlite3.Connection) -> None:
-    # SQLite would create a write-ahead log even to read. If there is none, no agent is using the database.
-    mode = "mode=ro" if os.access(f"{path}{LOG_SUFFIX}", os.F_OK) else "immutable=1"
-    with store_errors(path, "read"):
-        open_file(path).close()  # SQLite would block on a named pipe
-        with closing(sqlite3.connect(f"{path.absolute().as_uri()}?{mode}", uri=True, timeout=BUSY_TIMEOUT_S)) as stored:
-            check_database(stored, path)
-            stored.backup(copy)

@@ -11,7 +11,7 @@ be renamed has no WAL.
 import os
 import sqlite3
 import sys
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 from shoal.node.storage.error import StoreError, describe_damage, store_errors
@@ -19,7 +19,7 @@ from shoal.node.storage.error import StoreError, describe_damage, store_errors
 APPLICATION_ID = 0x53484F41
 """"SHOA" in ASCII: distinguishes this database from another program's."""
 BUSY_TIMEOUT_S = 2.0
-"""A backup tool that reads the database may hold it for a moment."""
+"""Another program that reads the database may hold it for a moment."""
 UNUSED_SIZE_MIN = 512 << 10
 """Bytes of unused pages from which it is worth rewriting a database."""
 CACHED_STATEMENTS = 0 if "t" in sys.abiflags else 128
@@ -105,6 +105,50 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
 )  # fmt: skip
 
 
+class ExclusiveConnection(sqlite3.Connection):
+    """A connection from `open_exclusively`."""
+
+    path: Path
+    opener_pid: int
+
+    def close(self) -> None:
+        """Close the connection. In a forked child, SQLite assumes that it has the lock, and would delete the WAL."""
+        if os.getpid() == self.opener_pid:
+            super().close()
+        else:
+            self.close_without_checkpoint()
+
+    def close_without_checkpoint(self) -> None:
+        """Close the connection, and leave the WAL as it is."""
+        # The last connection to close makes a checkpoint and deletes the WAL, unless it is read-only.
+        with ExitStack() as stack:
+            with suppress(sqlite3.Error):
+                reader = stack.enter_context(closing(sqlite3.connect(f"{self.path.as_uri()}?mode=ro", uri=True)))
+                reader.execute("PRAGMA schema_version").fetchall()
+            super().close()
+
+
+def open_exclusively(path: Path) -> ExclusiveConnection:
+    """Open a database in autocommit mode, and lock other processes out. Every database in WAL mode is opened this way.
+
+    SQLite then keeps the WAL's index in memory. Otherwise the index is a mapped `-shm` file, which cannot be created on
+    a full disk. Worse, btrfs needs free space even to overwrite a page, and without any it kills the process with
+    SIGBUS. Other processes read the database with `node.storage.snapshot`.
+    """
+    connection = sqlite3.connect(
+        f"{path.absolute().as_uri()}?vfs=unix-excl",
+        uri=True,
+        factory=ExclusiveConnection,
+        timeout=BUSY_TIMEOUT_S,
+        isolation_level=None,
+        check_same_thread=False,
+        cached_statements=CACHED_STATEMENTS,
+    )
+    connection.path = path.absolute()
+    connection.opener_pid = os.getpid()
+    return connection
+
+
 def connect(path: Path, *, is_draft: bool = False) -> sqlite3.Connection:
     """Open or create a database, and check it. Any thread may use the connection, one at a time.
 
@@ -115,13 +159,7 @@ def connect(path: Path, *, is_draft: bool = False) -> sqlite3.Connection:
     """
     with store_errors(path, "opened"), ExitStack() as undo:
         os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))  # SQLite gives its other files the same mode
-        connection = sqlite3.connect(
-            path,
-            timeout=BUSY_TIMEOUT_S,
-            isolation_level=None,
-            check_same_thread=False,
-            cached_statements=CACHED_STATEMENTS,
-        )
+        connection = open_exclusively(path)
         undo.callback(connection.close)
         check_database(connection, path)
         connection.execute(f"PRAGMA synchronous = {'OFF' if is_draft else 'FULL'}")
@@ -154,6 +192,11 @@ def check_database(connection: sqlite3.Connection, path: Path) -> None:
         raise StoreError(f"{path} is another program's database: use a different --data-dir")
     if version > len(MIGRATIONS):
         raise StoreError(f"{path} was written by a newer version of Shoal: run that version or a newer one")
+    check_integrity(connection, path)
+
+
+def check_integrity(connection: sqlite3.Connection, path: Path) -> None:
+    """Raise StoreError if a database is damaged."""
     found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
     if found != "ok":
         raise StoreError(describe_damage(found, path))

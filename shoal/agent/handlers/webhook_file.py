@@ -7,13 +7,13 @@ agent store its last events within its stop timeout.
 import os
 import sqlite3
 from collections.abc import Mapping
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from shoal.node.storage.database import LOG_SUFFIX, FileNumber, file_number
 from shoal.node.storage.error import store_errors
 from shoal.node.storage.file import sync_path
-from shoal.node.storage.schema import CACHED_STATEMENTS, disconnect, remove_database
+from shoal.node.storage.schema import ExclusiveConnection, disconnect, open_exclusively, remove_database
 
 _CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
 _PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
@@ -24,7 +24,7 @@ class QueueFile:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._connection: sqlite3.Connection | None = None
+        self._connection: ExclusiveConnection | None = None
         self._opened_files: list[FileNumber | None] = []
 
     def read(self) -> dict[str, bytes]:
@@ -40,6 +40,7 @@ class QueueFile:
         has_bodies = any(body is not None for body in changes.values())
         with store_errors(self._path), self._connect() as connection:
             connection.execute(f"PRAGMA synchronous = {'FULL' if has_bodies else 'NORMAL'}")
+            connection.execute("BEGIN")
             for id, body in changes.items():
                 if body is None:
                     connection.execute("DELETE FROM entries WHERE id = ?", (id,))
@@ -50,16 +51,13 @@ class QueueFile:
         """Close the file, and leave its WAL for the next run."""
         if self._connection is None:
             return
-        with ExitStack() as stack:
-            # The last connection to close makes a checkpoint, with two fsyncs, unless it is read-only.
-            with suppress(sqlite3.Error):
-                uri = f"{self._path.absolute().as_uri()}?mode=ro"
-                reader = stack.enter_context(closing(sqlite3.connect(uri, uri=True)))
-                reader.execute("PRAGMA schema_version").fetchall()
+        if self._find_files() == self._opened_files:
+            self._connection.close_without_checkpoint()  # a checkpoint takes two fsyncs
+        else:
             disconnect(self._connection)
-            self._connection = None
+        self._connection = None
 
-    def _connect(self) -> sqlite3.Connection:
+    def _connect(self) -> ExclusiveConnection:
         """Return the connection, or a new one if its files have been deleted or replaced."""
         if self._connection is not None and self._find_files() != self._opened_files:
             with suppress(sqlite3.Error):  # empties and releases the WAL, which a later `close` might not
@@ -72,14 +70,14 @@ class QueueFile:
             self._opened_files = self._find_files()
         return self._connection
 
-    def _open(self) -> sqlite3.Connection:
+    def _open(self) -> ExclusiveConnection:
         if not self._path.exists():
             self._path.parent.mkdir(0o700, exist_ok=True)
             remove_database(self._path)  # the WAL of a deleted file
             os.close(os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600))
             sync_path(self._path.parent.parent)
         with ExitStack() as undo:
-            connection = sqlite3.connect(self._path, check_same_thread=False, cached_statements=CACHED_STATEMENTS)
+            connection = open_exclusively(self._path)
             undo.callback(disconnect, connection)
             connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
             connection.execute("PRAGMA journal_mode = WAL").fetchall()

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from shoal.node.storage import backup
 from shoal.node.storage.backup import PARTS, restore_backup, write_backup
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.state import State, open_state
@@ -59,14 +58,13 @@ async def test_backup_leaves_the_directory_as_it_is(tmp_path: Path) -> None:
     assert sorted(path.name for path in tmp_path.iterdir()) == ["d", "file"]
 
 
-async def test_backup_of_a_read_only_disk_has_the_last_changes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A directory on a disk that became read-only is backed up with what SQLite had not moved to its main file yet."""
+async def test_backup_after_a_crash_has_the_last_changes(tmp_path: Path) -> None:
+    """The directory of a killed agent is left as it is, and backed up with what SQLite had not moved to its main file yet."""
     state = await _opened(tmp_path / "d")
     await state.store.save_seeds(["a:1"])
     shutil.copytree(tmp_path / "d", tmp_path / "killed")
     await state.aclose()
     before = {path.name: path.read_bytes() for path in (tmp_path / "killed").iterdir()}
-    monkeypatch.setattr(backup, "is_read_only", lambda _path: True)
     write_backup(tmp_path / "killed", tmp_path / "file")
     assert {path.name: path.read_bytes() for path in (tmp_path / "killed").iterdir()} == before
     assert sorted(path.name for path in tmp_path.iterdir()) == ["d", "file", "killed"]

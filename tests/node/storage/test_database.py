@@ -98,8 +98,7 @@ async def test_writes_resume_when_the_data_directory_is_back(store: Store, caplo
 
 async def test_deleted_wal_loses_no_commit(store: Store) -> None:
     await store.save_seeds(["early:1"])
-    for suffix in ("-wal", "-shm"):
-        store.path.with_name(DATABASE_NAME + suffix).unlink()
+    store.path.with_name(f"{DATABASE_NAME}-wal").unlink()
     await store.save_meta({"reserve": 7})
     copy = store.path.parent.with_name("copy")
     shutil.copytree(store.path.parent, copy)  # what a kill -9 leaves
@@ -127,9 +126,9 @@ async def test_close_changes_nothing_in_a_directory_that_replaced_it(store: Stor
     directory = store.path.parent
     await store.save_seeds(["a:1"])
     _replace_by_a_copy(directory)
-    before = {file.name: file.read_bytes() for file in directory.iterdir() if not file.name.endswith("-shm")}
+    before = {file.name: file.read_bytes() for file in directory.iterdir()}
     store.close()
-    assert {file.name: file.read_bytes() for file in directory.iterdir() if not file.name.endswith("-shm")} == before
+    assert {file.name: file.read_bytes() for file in directory.iterdir()} == before
     with Store.open(directory) as restored:
         assert restored.load_seeds() == ["a:1"]
 

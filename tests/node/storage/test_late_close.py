@@ -25,7 +25,7 @@ def late_close(monkeypatch):
         def close(self):
             closed.append(self)
 
-    monkeypatch.setattr(sqlite3, "connect", lambda *args, **kwargs: connect(*args, **kwargs, factory=Lingering))
+    monkeypatch.setattr(sqlite3, "connect", lambda *args, **kwargs: connect(*args, **kwargs | {"factory": Lingering}))
     yield
     for connection in closed:
         with suppress(sqlite3.ProgrammingError):  # it belongs to another thread
@@ -41,7 +41,7 @@ async def test_first_start_publishes_a_whole_database(tmp_path):
         await store.save_seeds(["a:1"])
         await store.commit_start()
         assert store.load_seeds() == ["a:1"]
-        assert database_files(tmp_path) == {"state.db", "state.db-wal", "state.db-shm"}
+        assert database_files(tmp_path) == {"state.db", "state.db-wal"}
 
 
 async def test_stop_leaves_everything_in_the_main_file(tmp_path):
@@ -64,11 +64,10 @@ async def test_failed_start_releases_the_database(tmp_path):
 async def test_deleted_wal_is_replaced_with_its_index(tmp_path):
     with Store.open(tmp_path) as store:
         await store.save_seeds(["a:1"])
-        for suffix in ("-wal", "-shm"):
-            (tmp_path / (DATABASE_NAME + suffix)).unlink()
+        (tmp_path / f"{DATABASE_NAME}-wal").unlink()
         await store.save_meta({"reserve": 7})
         assert (store.load_seeds(), store.load_own().reserve) == (["a:1"], 7)
-        assert database_files(tmp_path) == {"state.db", "state.db-wal", "state.db-shm"}
+        assert database_files(tmp_path) == {"state.db", "state.db-wal"}
 
 
 async def test_backup_is_restored_as_one_file(tmp_path):

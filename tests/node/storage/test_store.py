@@ -91,7 +91,7 @@ def test_store_files_are_private_regardless_of_umask(store: Store) -> None:
     directory = store.path.parent
     assert directory.stat().st_mode & 0o777 == 0o700
     assert {file.name: file.stat().st_mode & 0o777 for file in directory.iterdir()} == dict.fromkeys(
-        ("lock", DATABASE_NAME, DATABASE_NAME + "-wal", DATABASE_NAME + "-shm"), 0o600
+        ("lock", DATABASE_NAME, DATABASE_NAME + "-wal"), 0o600
     )
 
 
