@@ -32,6 +32,7 @@ from shoal.api.http.errors import as_problem
 from shoal.api.http.request import Request
 from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, StreamingResponse, quote_input
 from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
+from shoal.node.runtime.slot import holding_slot
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.error import lone_error
@@ -43,7 +44,7 @@ POST: Final = ("POST",)
 DELETE: Final = ("DELETE",)
 
 CONCURRENCY_MAX: Final = 64
-"""Async handlers that run at once. Each may hold a decoded body while it waits for the disk."""
+"""Async handlers that run at once. Each may hold a decoded body. One whose change is in effect no longer counts."""
 REMOTE_MAX: Final = 16
 """How many of them may wait for other nodes, which can take seconds."""
 
@@ -190,7 +191,7 @@ class HandlerRunner:
         return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
 
     async def _call_async(self, request: Request, handler: Handler) -> Response:
-        async with self._slots:
+        async with holding_slot(self._slots):
             await yield_if_busy()  # decoding the largest body takes a tenth of a second
             request.remote_slots = self._remote_slots
             request.cancel_scope = trio.CancelScope()

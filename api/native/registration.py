@@ -133,8 +133,7 @@ class RegistrationRoutes(Handlers):
         if not ids:
             raise no_ttl
         try:
-            for id in ids:
-                await self._facade.services.update_ttl(id, report.status, report.output)
+            await self._facade.services.update_ttls(ids, report.status, report.output)
         except NotTtl:  # a concurrent request removed it
             raise no_ttl from None
         return json_response(request, _answer(service, self._checks()))

@@ -6,8 +6,9 @@ until there is a reason for a transaction: a long queue, a search, or an entry a
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
+from functools import partial
 from math import inf
 
 import trio
@@ -20,6 +21,7 @@ from shoal.node.journal.tables import Tables
 from shoal.node.process.periodic import sleep_until_due
 from shoal.node.runtime.host import current_host, wall_time
 from shoal.node.runtime.supervisor import Supervisor
+from shoal.node.storage.disk_worker import DiskStalled, DiskWorker
 from shoal.node.storage.error import StoreError
 from shoal.node.version import VERSION
 
@@ -93,7 +95,9 @@ class Journal:
         self._has_unsaved = trio.Event()
         self._written = trio.Event()
         self._capacity_deadline = inf
-        self._lock = trio.Lock()
+        self.on_stall: Callable[[], None] = lambda: None
+        """Called when a write has hung for too long."""
+        self._worker = DiskWorker(file.path, self._handle_stall)
         self.record(Observation(Entry(AGENT, self._started_at, "agent-start", node_name, f"started Shoal {VERSION}")))
 
     def record(self, seen: Observation) -> None:
@@ -150,10 +154,23 @@ class Journal:
 
     async def save_actions(self) -> None:
         """Wait until the queued actions, except routine ones, would survive a power cut, or until the write fails."""
-        with trio.CancelScope(shield=True):
-            async with self._lock:
-                if has_action(self._unsaved()) and not await self._spool():
-                    await self._flush()
+        await self._in_turn(self._save_actions)
+
+    async def _save_actions(self) -> None:
+        if has_action(self._unsaved()) and not await self._spool():
+            await self._flush()
+
+    async def _in_turn(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Write after the earlier writes. If the disk hangs, return without an error, as after any failed write."""
+        with suppress(DiskStalled):
+            await self._worker.run(work)
+
+    def _handle_stall(self, reason: str) -> None:
+        _log.warning("cannot write the journal: %s", reason)
+        self.failure = reason
+        self.failure_count += 1
+        self._is_due.set()
+        self.on_stall()
 
     def settle(self, epoch: int, failed: Collection[str] = ()) -> None:
         """Declare that everything that still exists has been observed in this epoch, except on the `failed` nodes."""
@@ -170,7 +187,7 @@ class Journal:
         if not self.failure:
             await self.flush()
         oldest = wall_time() - self._retention().age_s
-        return await self.file.transact(lambda tables: tables.search(search, oldest))
+        return await self._worker.run(lambda: self.file.transact(lambda tables: tables.search(search, oldest)))
 
     async def run(self) -> None:
         """Write until canceled, and then record the stop. Each task restarts alone, so an error records no stop."""
@@ -188,7 +205,7 @@ class Journal:
             await trio.sleep(RETRY_S if self.failure else BATCH_S)
             if not self.failure:
                 await self.save_actions()
-                await self._spool_routine_actions()
+                await self._in_turn(self._spool_routine_actions)
             if self._needs_transaction():
                 await self.flush()
             else:
@@ -196,11 +213,9 @@ class Journal:
 
     async def _spool_routine_actions(self) -> None:
         """Spare a deploy a transaction for each registration. What stays unsaved here gets one."""
-        async with self._lock:
-            budgets = {seen.entry.budget for seen in self._unsaved()}
-            if ROUTINE in budgets and AGENT not in budgets:
-                with trio.CancelScope(shield=True):
-                    await self._spool()
+        budgets = {seen.entry.budget for seen in self._unsaved()}
+        if ROUTINE in budgets and AGENT not in budgets:
+            await self._spool()
 
     def _unsaved(self) -> list[Observation]:
         return self._queue[self.file.spool.count :]
@@ -228,7 +243,7 @@ class Journal:
         """Save the queue and the time. The transaction is only for copies and older releases that lack the spool."""
         stopped_at = wall_time()
         with trio.CancelScope(shield=True):
-            async with self._lock:
+            async with self._worker.lock:
                 if self._crash is not None:  # only a transaction can store the cause
                     await self._spool()
                     await self._flush()
@@ -242,12 +257,12 @@ class Journal:
         while True:
             await self._has_unsaved.wait()
             await trio.sleep(SPOOL_S)
-            async with self._lock:
-                self._has_unsaved = trio.Event()
-                if self._unsaved() and not self.failure:
-                    with trio.CancelScope(shield=True):
-                        if not await self._spool():
-                            await self._flush()
+            await self._in_turn(self._spool_unsaved)
+
+    async def _spool_unsaved(self) -> None:
+        self._has_unsaved = trio.Event()
+        if self._unsaved() and not self.failure and not await self._spool():
+            await self._flush()
 
     async def _mark_running(self) -> None:
         while True:
@@ -260,14 +275,15 @@ class Journal:
             if self._is_overdue():
                 self._is_due.set()
             if self._is_start_written:
-                await self.file.touch()
+                await self._in_turn(self.file.touch)
 
     async def flush(self, stopped_at: float | None = None) -> None:
         """Write what is queued. If that fails, set `failure` and keep the queue for the next attempt."""
-        with trio.CancelScope(shield=True):
-            async with self._lock:
-                if self._is_due.is_set() or self._queue:
-                    await self._flush(stopped_at)
+        await self._in_turn(partial(self._flush_if_due, stopped_at))
+
+    async def _flush_if_due(self, stopped_at: float | None) -> None:
+        if self._is_due.is_set() or self._queue:
+            await self._flush(stopped_at)
 
     async def _flush(self, stopped_at: float | None = None) -> None:
         if self._is_due.is_set():  # otherwise `run` is waiting for this event

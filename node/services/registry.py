@@ -1,7 +1,7 @@
 """The registry of this node's services and checks.
 
-Each change is planned (`node.services.inventory`), written to disk, and only then applied to memory, published and
-scheduled. If the write fails, nothing changes.
+Each change is planned (`node.services.inventory`), queued for the disk, applied to memory, published and scheduled.
+Only then does the caller wait for the write, so the disk decides the response and never the effect.
 """
 
 import logging
@@ -20,11 +20,10 @@ from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import CheckRunner, Perform, perform
-from shoal.node.services.checks.states import CheckStates
+from shoal.node.services.checks.states import CheckStates, Report
 from shoal.node.services.inventory import Inventory, LocalCheck
 from shoal.node.services.publisher import Publish, ServicePublisher
 from shoal.node.services.timers import Timers
-from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import CONFIGURED, Edit, Registered, ServiceStore
 from shoal.protocol.catalog.check import (
     Check,
@@ -62,7 +61,8 @@ _log = logging.getLogger("shoal.service")
 class ServiceRegistry:
     """Registers, stores, publishes and runs services and checks. `node.services.restore` loads the stored ones.
 
-    Every method that changes something raises StoreError if the write fails.
+    A method that changes something raises StoreError if the write fails or hangs. The change is in effect all the same,
+    and the node keeps trying to store it. A repeat of the call raises too, until that has succeeded.
     """
 
     def __init__(
@@ -102,7 +102,7 @@ class ServiceRegistry:
         self.on_check_defined: Callable[[Check], None] = lambda _: None
         """Called for each check that a registration or a reload adds or changes."""
         self._on_edit = on_edit
-        """Called for each change, once it is stored."""
+        """Called for each change, just before it takes effect."""
         self._on_new_reason = on_new_reason
         """Called for a failing result that is worth recording although the check already had that status."""
         self._retire_lost = retire_lost
@@ -183,6 +183,7 @@ class ServiceRegistry:
                 await trio.lowlevel.checkpoint()
             if await self._apply_if_permitted(edit):
                 self._restart_timers(named_checks)
+        await self.store.flush(("services", named_service.id))
 
     async def register_check(self, definition: CheckDefinition, *, token_id: str = "") -> None:
         """Register or replace a service check or node check. An existing check keeps its status and output.
@@ -196,6 +197,7 @@ class ServiceRegistry:
         async with self._lock:
             if await self._apply_if_permitted(self._inventory.plan_check(named, token_id=token_id)):
                 self._restart_timers([named])
+        await self.store.flush(("checks", named.id))
 
     async def configure(self, definitions: Definitions) -> tuple[str, ...]:
         """Apply the definitions from configuration files, and return a line describing each change.
@@ -203,6 +205,8 @@ class ServiceRegistry:
         Services and checks that the files no longer define are removed. Those registered through the API stay, unless a
         file uses the same ID. Checks keep their status, and unchanged ones also keep their schedule and TTL. Like any
         registration, this restarts the deregistration timer.
+
+        This does not wait for the disk, because every start reads the files again.
 
         Raises:
             InvalidRequest: the quota is exceeded, or script checks are disabled; enabling them takes a restart.
@@ -221,22 +225,23 @@ class ServiceRegistry:
         """Remove a service and its checks, or else retire a lost service. Return whether there was either."""
         async with self._lock:
             edit = self._inventory.plan_removal(service_id)
-            if not edit and self._retire_lost is not None:
-                return await self._retire_lost(service_id)
-            await self._apply_if_permitted(edit)
-            return bool(edit)
+            if edit:
+                await self._apply_if_permitted(edit)
+        await self.store.flush(("services", service_id))
+        return bool(edit) or await self.retire_lost_service(service_id)
 
     async def retire_lost_service(self, name: str) -> bool:
         """Retire a lost service, and return whether there was one. This never removes an instance."""
-        async with self._lock:
-            return self._retire_lost is not None and await self._retire_lost(name)
+        await trio.lowlevel.checkpoint()
+        return self._retire_lost is not None and await self._retire_lost(name)
 
     async def deregister_check(self, check_id: str) -> bool:
         """Remove a check, which may be a maintenance check, and return whether it existed."""
         async with self._lock:
             edit = self._inventory.plan_check_removal([check_id])
             await self._apply_if_permitted(edit)
-            return bool(edit)
+        await self.store.flush(("checks", check_id))
+        return bool(edit)
 
     async def set_maintenance(self, service_id: str | None, *, enabled: bool, reason: str, token_id: str = "") -> None:
         """Enable or disable maintenance for a service, or for the node with None.
@@ -251,26 +256,33 @@ class ServiceRegistry:
             await self._apply_if_permitted(
                 self._inventory.plan_maintenance(service_id, enabled=enabled, reason=reason, token_id=token_id)
             )
+        await self.store.flush(("checks", maintenance_id(service_id)))
 
     async def update_ttl(self, check_id: str, status: CheckStatus, output: str) -> None:
-        """Set the status of a TTL check and restart its TTL (`node.services.checks.states` says when it is stored).
+        """Like `update_ttls`, for one check."""
+        await self.update_ttls([check_id], status, output)
 
-        The output is truncated to the check's limit.
+    async def update_ttls(self, check_ids: Sequence[str], status: CheckStatus, output: str) -> None:
+        """Set the status of TTL checks and restart their TTLs (`node.services.checks.states` says when it is stored).
+
+        The output is truncated to each check's limit.
 
         Raises:
-            NotTtl: the check does not exist, or is not a TTL check.
+            NotTtl: a check does not exist, or is not a TTL check.
             StoreError: the write failed. The status is still set and published.
         """
         await trio.lowlevel.cancel_shielded_checkpoint()  # lets other tasks run even if nothing is written
-        local = self._inventory.checks.get(check_id)
-        if local is None or local.definition is None or local.definition.kind is not CheckKind.TTL:
-            raise NotTtl(check_id)
-        if not self.permits(Edit(), {local.check.service_id}):
-            return
-        local.last_output = clip_text(output, local.definition.output_size)
-        self._set_state(local, CheckResult(status, local.last_output, REPORTED_REASON))
-        self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
-        await self._states.save(check_id, local.definition.ttl_s, status, local.last_output)
+        reports = []
+        for check_id in check_ids:
+            local = self._inventory.checks.get(check_id)
+            if local is None or local.definition is None or local.definition.kind is not CheckKind.TTL:
+                raise NotTtl(check_id)
+            if self.permits(Edit(), {local.check.service_id}):
+                local.last_output = clip_text(output, local.definition.output_size)
+                self._set_state(local, CheckResult(status, local.last_output, REPORTED_REASON))
+                self._ttls.arm(check_id, trio.current_time() + local.definition.ttl_s)
+                reports.append(Report(check_id, local.definition.ttl_s, status, local.last_output))
+        await self._states.save(reports)
 
     def check_scripts(self, definitions: Iterable[CheckDefinition], *, is_configured: bool = False) -> None:
         """Raise InvalidRequest if a check may not run its program. `is_configured` means that a file defines it."""
@@ -289,14 +301,14 @@ class ServiceRegistry:
     # --- applying -------------------------------------------------------------------------------
 
     async def _apply_if_permitted(self, edit: Edit) -> bool:
-        """Store and apply a caller's edit, and return False if it was ignored instead."""
+        """Queue and apply a caller's edit, and return False if it was ignored instead."""
         is_permitted = self.permits(edit, self._inventory.affected_services(edit))
         if is_permitted:
             await self._apply(edit)
         return is_permitted
 
     async def _apply(self, edit: Edit) -> bool:
-        """Store and apply an edit, and return whether it changed anything."""
+        """Queue and apply an edit, and return whether it changed anything."""
         if not edit:
             return False
         for id, service in edit.services.items():
@@ -304,8 +316,8 @@ class ServiceRegistry:
                 self._require_large_values(excess)
         self._require_unused_keys(_published_keys(edit))
         edit.states |= {id: None for id, one in edit.checks.items() if one and self._invalidates_result(one)}
-        with trio.CancelScope(shield=True):  # what is on disk must also be in memory
-            await self.store.save(edit)
+        self.store.put(edit, self._inventory.affected_services(edit))
+        with trio.CancelScope(shield=True):  # what is queued must also be in memory
             self._on_edit(edit)
             self.add_token_ids({("services", id): edit.token_id for id in edit.services})
             self.add_token_ids({("checks", id): edit.token_id for id in edit.checks})
@@ -393,16 +405,16 @@ class ServiceRegistry:
             local.critical_since = trio.current_time() if definition.is_awaited else None
 
     def add_token_ids(self, token_ids: Mapping[Registered, str]) -> None:
-        """Record the tokens of services and checks that are already on disk."""
+        """Record the tokens of services and checks that are stored or queued."""
         self._inventory.put_token_ids(token_ids)
 
     def add_service(self, service: Service) -> None:
-        """Add a service that is already on disk. It is published at the end of the change, or by `publish_all`."""
+        """Add a service that is stored or queued. It is published at the end of the change, or by `publish_all`."""
         self._inventory.put_service(service)
         self._publisher.put_service(service)
 
     def add_check(self, check: Check, definition: CheckDefinition | None, last_output: str = "") -> None:
-        """Add, publish and schedule a check that is already on disk."""
+        """Add, publish and schedule a check that is stored or queued."""
         before = self._inventory.checks.get(check.id)
         local = LocalCheck(check, definition, last_output=last_output)
         if before is not None and definition is not None and not self._invalidates_result(definition):
@@ -518,11 +530,8 @@ class ServiceRegistry:
         name = ascii(local.check.service_id)
         duration = format_duration(round(local.critical_s) * SECOND)
         why = f": {local.reason!a}" if local.reason else ""
-        try:
-            if await self._apply(self._inventory.plan_reaping(local.check.service_id, local.reason)):
-                _log.info("deregistered service %s: check %s critical for %s%s", name, ascii(check_id), duration, why)
-        except StoreError as error:
-            _log.warning("service %s cannot be deregistered: %s", name, error)
+        if await self._apply(self._inventory.plan_reaping(local.check.service_id, local.reason)):
+            _log.info("deregistered service %s: check %s critical for %s%s", name, ascii(check_id), duration, why)
 
 
 def _expired(local: LocalCheck) -> CheckResult:

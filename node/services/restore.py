@@ -74,7 +74,7 @@ async def restore_services(
         _log.info("%s", change)
     if not is_dry_run:
         _log_restored(registry, found)
-    await services.save_heartbeat(now)
+    await services.start_heartbeat(now)
     is_upgrade = heartbeat is None and bool(found.checks) and not is_dry_run
     await registry.resume({id: state.status for id, state in states.items()}, UPGRADE_WAIT_S if is_upgrade else 0.0)
 

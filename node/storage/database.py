@@ -4,7 +4,10 @@ Startup is a single transaction, from `begin` to `commit_start`. A new database 
 renamed into place. A failed first start removes the files that it created.
 
 A change that is already in effect, such as a revocation, is *queued*. It goes ahead of the next save, and after a
-failure ahead of every later one, until it is on disk. The queue holds only the latest statement for each row.
+failure ahead of every later one, until it is on disk. The queue holds only the latest statement for each row. A start
+that has only queued changes therefore goes on if its commit fails.
+
+No caller waits for a disk that hangs (`disk_worker`).
 
 Before each commit, the open files are compared with those at their paths. If the directory has been deleted, moved or
 replaced, writes would otherwise succeed and then be missing at the next start.
@@ -14,7 +17,7 @@ import logging
 import os
 import sqlite3
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
@@ -25,11 +28,12 @@ import trio
 
 from shoal.node.process import inherited
 from shoal.node.runtime.host import run_in_thread, wall_time
+from shoal.node.storage.disk_worker import DiskStalled, DiskWorker
 from shoal.node.storage.error import StoreError, describe_sqlite_error, store_errors
 from shoal.node.storage.file import draft_of, publish, sync_path
 from shoal.node.storage.lock import DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import connect, disconnect, finish_draft, migrate, remove_database, shrink
+from shoal.node.storage.schema import MIGRATIONS, connect, disconnect, finish_draft, migrate, remove_database, shrink
 
 DATABASE_NAME = "state.db"
 LOG_SUFFIX = "-wal"
@@ -61,6 +65,10 @@ def write_row(table: str, key: object, value: object, *more: object, key_column:
 write_meta = partial(write_row, "meta", key_column="key")
 
 
+def _write_probe() -> Statement:
+    return write_meta("tried_at", wall_time())
+
+
 class Batch(msgspec.Struct):
     """The statements of one transaction, and its result."""
 
@@ -71,6 +79,8 @@ class Batch(msgspec.Struct):
     """Whether any of them must survive a power cut."""
     is_checkpointed: bool = False
     """Whether any of them must survive the loss of the WAL."""
+    is_withdrawn: bool = False
+    """Whether it failed because an earlier write hung."""
     done: bool = False
     failure: str = ""
 
@@ -86,6 +96,7 @@ class Database:
         *,
         is_draft: bool,
         new_files: NewFiles | None = None,
+        is_migrated: bool = False,
     ) -> None:
         """Wrap a connection with an open transaction. `new_files` is removed if a first start fails."""
         self.path = path
@@ -99,10 +110,15 @@ class Database:
         """The identity of the database and its WAL when they were opened."""
         self._names = {found.name for found in path.parent.iterdir()}
         self._connection_lock = threading.Lock()  # shared by the Trio thread and the writer
-        self._save_lock = trio.Lock()
+        self._worker = DiskWorker(path, self._on_stall)
+        self._save_lock = self._worker.lock
         self._limiter = trio.CapacityLimiter(1)
         self._waiting = Batch()
+        self._writing = Batch()
+        """The batch that the writer thread has, or an empty one."""
         self._queued: dict[str, Statement] = {}
+        self._deferrable: dict[str, Statement] | None = None if is_draft or is_migrated else {}
+        """The queued statements in the startup transaction, or None if that has anything else and so needs the disk."""
         self._is_checkpoint_due = False
         self._closed = False
         self.failure = ""
@@ -145,9 +161,13 @@ class Database:
                 remove_database(draft_of(path))  # left by a crash
             connection = connect(draft_of(path) if is_draft else path, is_draft=is_draft)
             undo.callback(disconnect, connection)
+            with store_errors(path):
+                is_migrated = connection.execute("PRAGMA user_version").fetchone()[0] < len(MIGRATIONS)
+                connection.execute("PRAGMA cache_spill = OFF")  # so that a full disk fails only the commit
             migrate(connection, path)
             undo.pop_all()
-        return cls(path, lock, connection, is_draft=is_draft, new_files=new_files if is_draft else None)
+        created = new_files if is_draft else None
+        return cls(path, lock, connection, is_draft=is_draft, new_files=created, is_migrated=is_migrated)
 
     async def commit_start(self) -> None:
         """Commit the startup transaction, and sync new directory entries. Later saves commit on their own."""
@@ -158,9 +178,7 @@ class Database:
         with self._connection_lock, store_errors(self.path):
             if not self._is_starting:
                 return
-            if not self._is_draft and any(found.name not in self._names for found in self.path.parent.iterdir()):
-                sync_path(self.path.parent)
-            self._connection.execute("COMMIT")
+            self._commit_or_defer()
             if self._is_draft:
                 finish_draft(self._connection)
                 publish(draft_of(self.path), self.path)
@@ -168,6 +186,21 @@ class Database:
             shrink(self._connection)
             self._is_starting = False
             self._remember_files()
+
+    def _commit_or_defer(self) -> None:
+        """Commit the startup transaction. If that fails, queue it again, as if the disk had filled a moment later."""
+        deferrable, self._deferrable = self._deferrable, None
+        try:
+            with store_errors(self.path):
+                if not self._is_draft and any(found.name not in self._names for found in self.path.parent.iterdir()):
+                    sync_path(self.path.parent)
+                self._connection.execute("COMMIT")
+        except StoreError as error:
+            if deferrable is None:
+                raise
+            self._connection.rollback()
+            self._retry(Batch(retried=deferrable))
+            self._set_failure(str(error))
 
     def abandon_start(self) -> None:
         """Make `close` undo a first start even after `commit_start`. An existing database is not affected."""
@@ -236,6 +269,14 @@ class Database:
         with store_errors(self.path, "read"), self._connection_lock:
             return self._connection.execute(query, parameters).fetchall()
 
+    def put_rows(self, rows: Iterable[tuple[str, Statement]]) -> None:
+        """Queue statements, each with a name for the row that it writes. They share a transaction."""
+        self._queued.update(rows)
+
+    def is_queued(self, row: str) -> bool:
+        """Return whether a statement for a row has yet to reach the disk."""
+        return row in self._queued or row in self._waiting.retried or row in self._writing.retried
+
     def checkpoint_next_save(self) -> None:
         """Copy the next save into the main file, so that losing the WAL after a crash does not undo it."""
         self._is_checkpoint_due = True
@@ -244,7 +285,15 @@ class Database:
         """Write statements atomically and durably. Cancelling the caller does not interrupt the write.
 
         Saves that wait for the same commit share a transaction, and fail together.
+
+        Raises:
+            StoreError: the statements were not written. After `DiskStalled`, they may still be.
         """
+        self._worker.require_responsive()
+        if statements:
+            self._deferrable = None
+        elif self._deferrable is not None:
+            self._deferrable |= self._queued
         batch = self._waiting
         queued = self._queued
         batch.retried.update(queued)
@@ -256,32 +305,50 @@ class Database:
 
     async def flush(self) -> None:
         """Write the queue. A failure raises StoreError, and leaves it to the next save, `check` or `close`."""
-        async with self._save_lock:  # a save in progress may have taken the queue, and may fail
-            is_saved = not (self._queued or self._waiting.retried)
-        if not is_saved:
+        if self._queued or self._waiting.retried or self._writing.retried:  # the write in progress may fail
             await self._save()
 
     async def _save_unsynced(self, *statements: Statement) -> None:
         """Like `_save`, but without an fsync: the write survives kill -9, but perhaps not a power cut."""
         if self._closed:
             raise StoreError(f"{self.path} is closed")
+        self._worker.require_responsive()
         batch = self._waiting
         batch.statements.extend(statements)
-        with trio.CancelScope(shield=True):
-            async with self._save_lock:
-                if not batch.done:
-                    self._waiting = Batch()
-                    await run_in_thread(self._commit, batch, limiter=self._limiter)
-                    if not self._is_starting:  # during startup the error is fatal instead
-                        self._set_failure(batch.failure)
-                        if batch.failure and batch.retried:
-                            self._waiting.statements[:0] = batch.retried.values()
-                            self._waiting.retried = batch.retried | self._waiting.retried
-                            self._waiting.is_synced = True
-                            self._waiting.is_checkpointed |= batch.is_checkpointed
+        await self._worker.run(partial(self._write, batch))
         if batch.failure:
-            raise StoreError(batch.failure)
+            raise DiskStalled(batch.failure) if batch.is_withdrawn else StoreError(batch.failure)
         await trio.lowlevel.checkpoint_if_cancelled()
+
+    async def _write(self, batch: Batch) -> None:
+        if batch.done:
+            return
+        self._writing, self._waiting = batch, Batch()
+        try:
+            await run_in_thread(self._commit, batch, limiter=self._limiter)
+        finally:
+            self._writing = Batch()
+            if batch.failure and not self._is_starting:  # during startup the error is fatal instead
+                self._retry(batch)
+        if not self._is_starting:
+            self._set_failure(batch.failure)
+
+    def _retry(self, failed: Batch) -> None:
+        """Put the queued statements of a failed batch ahead of those that are waiting."""
+        if failed.retried:
+            self._waiting.statements[:0] = failed.retried.values()
+            self._waiting.retried = failed.retried | self._waiting.retried
+            self._waiting.is_synced = True
+            self._waiting.is_checkpointed |= failed.is_checkpointed
+
+    def _on_stall(self, reason: str) -> None:
+        """Withdraw the saves behind a write that hangs. Their callers fail, so they must not be written later."""
+        withdrawn, self._waiting = self._waiting, Batch()
+        withdrawn.failure = reason
+        withdrawn.done = True
+        withdrawn.is_withdrawn = True
+        self._retry(withdrawn)
+        self._set_failure(reason)
 
     def _commit(self, batch: Batch) -> None:
         """Write a batch in its own transaction, or in the pending startup transaction. Runs in the writer thread."""
@@ -311,7 +378,17 @@ class Database:
 
     async def checkpoint(self) -> None:
         """Copy the WAL into the main file. `close` does that too, but blocks the event loop for the two fsyncs."""
-        await run_in_thread(self._lock_and_checkpoint, limiter=self._limiter)
+        async with self._save_lock:
+            await run_in_thread(self._lock_and_checkpoint, limiter=self._limiter)
+
+    async def wait_idle(self) -> None:
+        """Wait for the writes in progress, however long they take. `close` would block the event loop instead."""
+        async with self._save_lock:
+            pass
+
+    async def _read_in_thread(self, query: str, parameters: Sequence[Any]) -> list[Any]:
+        """Like `_read`, for a node that is running. A write in progress would block the event loop."""
+        return await self._worker.run(partial(run_in_thread, self._read, query, parameters, limiter=self._limiter))
 
     def _lock_and_checkpoint(self) -> None:
         with self._connection_lock:
@@ -328,13 +405,19 @@ class Database:
         """Check whether a write would succeed, and update `failure`."""
         if self.failure:
             with suppress(StoreError):
-                await self._save(write_meta("tried_at", wall_time()))
+                await self._save(_write_probe())
             return
         try:
-            await run_in_thread(self._lock_and_check_files, limiter=self._limiter)
+            await self._worker.run(partial(run_in_thread, self._lock_and_check_files, limiter=self._limiter))
+        except DiskStalled:  # `_on_stall` has recorded it
+            return
         except StoreError as error:
             if not self._closed:
                 self._set_failure(str(error))
+
+    def put_probe(self) -> None:
+        """Queue a write whose only purpose is to find out whether the disk works."""
+        self._queued["tried_at"] = _write_probe()
 
     def is_in_place(self) -> bool:
         """Return whether the database's path still leads to the file that was opened."""

@@ -144,8 +144,7 @@ class DirectoryLock:
             raise StoreError(describe_os_error(error, path, "written")) from None
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            os.ftruncate(descriptor, 0)
-            os.write(descriptor, str(os.getpid()).encode())
+            _record_pid(descriptor)
         except BlockingIOError:
             holder = os.read(descriptor, PID_LENGTH_MAX).decode("ascii", errors="replace")
             os.close(descriptor)
@@ -173,3 +172,13 @@ class DirectoryLock:
                     fcntl.flock(self.descriptor, fcntl.LOCK_UN)
             descriptor, self.descriptor = self.descriptor, -1
             os.close(descriptor)
+
+
+def _record_pid(descriptor: int) -> None:
+    """Overwrite the lock file in place, which most file systems allow on a full disk. The lock works without it."""
+    pid = str(os.getpid()).encode()
+    size = 0
+    with suppress(OSError):
+        size = os.pwrite(descriptor, pid, 0)
+    with suppress(OSError):
+        os.ftruncate(descriptor, size)

@@ -1,15 +1,24 @@
-"""Storage for services and checks. Definitions are stored as JSON, so that later versions can read them."""
+"""Storage for services and checks. Definitions are stored as JSON, so that later versions can read them.
 
-from collections.abc import Iterator, Mapping
+A change takes effect before it is stored, so that an operator can drain a host whose disk is full. `put` queues its
+rows, and `flush` makes the request wait for them. A repeated request changes nothing, but must not succeed while the
+first one is unsaved. So the store remembers the *subjects*, which are services and checks, that have unsaved changes.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import takewhile
 from math import inf
-from typing import Any, Literal, TypeVar
+from typing import Final, Literal, TypeVar
 
 import msgspec
+import trio
 
 from shoal.node.clock import boot_id
+from shoal.node.runtime.slot import release_slot
 from shoal.node.storage.database import Statement, write_meta, write_row
+from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.store import Store
-from shoal.protocol.catalog.check import CheckStatus
+from shoal.protocol.catalog.check import CheckStatus, maintenance_id
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 
@@ -23,6 +32,10 @@ TEMPORARY = "temporary"
 
 Registered = tuple[Literal["services", "checks", "maintenance"], str]
 """A table and an id in it."""
+
+UNSAVED_MAX: Final = 10_000
+"""Subjects with unsaved changes, from which new registrations fail. Jobs with unique IDs would otherwise grow the queue
+for as long as the disk is broken. Removals and maintenance are always accepted, since the quota limits those."""
 
 T = TypeVar("T")
 
@@ -72,8 +85,12 @@ class StoredServices(msgspec.Struct):
 class ServiceStore:
     """Loads and saves services and checks through the node's store."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, write_soon: Callable[[], None] = lambda: None) -> None:
+        """`write_soon` has the queue written in the background, until that succeeds."""
         self._store = store
+        self._write_soon = write_soon
+        self._unsaved: dict[Registered, str] = {}
+        """A queued row of each subject's latest change, the oldest change first."""
 
     def load(self) -> StoredServices:
         """Read everything, in order of ids."""
@@ -104,32 +121,66 @@ class ServiceStore:
                 broken[id] = None
         return found
 
+    def put(self, edit: Edit, service_ids: Iterable[str] = ()) -> None:
+        """Queue an edit, which is written atomically. `service_ids` are the services whose checks it changes.
+
+        Raises:
+            StoreError: it registers something, and too many changes are unsaved. Nothing is queued.
+        """
+        self._forget_saved()
+        is_registration = any((*edit.services.values(), *edit.checks.values()))
+        if is_registration and len(self._unsaved) >= UNSAVED_MAX and self._store.failure:
+            raise StoreError(
+                f"nothing was changed, because {UNSAVED_MAX:,} earlier changes are not saved yet: {self._store.failure}"
+            )
+        rows = dict(_rows(edit))
+        self._store.put_rows(rows.items())
+        self._write_soon()
+        for subject in _subjects(edit, service_ids):
+            self._unsaved.pop(subject, None)
+            self._unsaved[subject] = next(iter(rows))
+
+    def _forget_saved(self) -> None:
+        for subject in list(takewhile(self._is_saved, self._unsaved)):
+            del self._unsaved[subject]
+
+    def _is_saved(self, subject: Registered) -> bool:
+        row = self._unsaved.get(subject)
+        return row is None or not self._store.is_queued(row)
+
+    async def flush(self, subject: Registered) -> None:
+        """Wait until the changes to a service or a check are on disk.
+
+        Raises:
+            StoreError: the write failed or hangs. It is retried.
+        """
+        if not self._is_saved(subject):
+            release_slot()
+            with trio.CancelScope(shield=True), already_in_effect("the change is in effect"):
+                await self._store.flush()
+
     async def save(self, edit: Edit) -> None:
-        """Write an edit atomically."""
-        await self._store._save(
-            *_rows("services", edit.services, edit.token_id),
-            *_rows("checks", edit.checks, edit.token_id),
-            *(
-                ("DELETE FROM check_states WHERE check_id = ?", (id,))
-                for id in (*(id for id, one in edit.checks.items() if one is None), *edit.states)
-            ),
-            *(
-                write_row("maintenance", id, reason, edit.token_id, key_column="service_id")
-                for id, reason in edit.maintenance.items()
-            ),
-        )
+        """Queue an edit and write the queue. During startup, that lets `load` see it."""
+        self.put(edit)
+        await self._store.flush()
 
     async def save_states(self, states: Mapping[str, StoredState]) -> None:
         """Write the last status of checks. They change often, so this skips the fsync."""
         query = "INSERT OR REPLACE INTO check_states VALUES (?, ?, ?, ?)"
-        await self._store._save_unsynced(
-            *((query, (id, state.status.value, state.output, state.expires_at)) for id, state in states.items())
-        )
+        rows = ((query, (id, state.status.value, state.output, state.expires_at)) for id, state in states.items())
+        # A state must follow the definition that it belongs to, and the deletion of its predecessor.
+        self._forget_saved()
+        save = self._store._save if self._unsaved else self._store._save_unsynced
+        await save(*rows)
 
     async def save_heartbeat(self, now: float) -> None:
         """Record that the stored states are current at this Unix time, in this boot of the machine."""
-        value = msgspec.json.encode((boot_id(), now))
-        await self._store._save_unsynced(write_meta("checks_heartbeat", value))
+        await self._store._save_unsynced(_write_heartbeat(now))
+
+    async def start_heartbeat(self, now: float) -> None:
+        """Like `save_heartbeat`, as a part of startup that a full disk can put off."""
+        self._store.put_rows([("checks_heartbeat", _write_heartbeat(now))])
+        await self._store.flush()
 
     def load_heartbeat(self) -> float | None:
         """Return the time of the last heartbeat; -inf if it is damaged or from another boot, None if there is none."""
@@ -147,6 +198,25 @@ def encode_definition(definition: CheckDefinition) -> bytes:
     return msgspec.json.encode(definition)
 
 
-def _rows(table: str, changes: Mapping[str, Any], token_id: str) -> Iterator[Statement]:
-    for id, value in changes.items():
-        yield write_row(table, id, None if value is None else msgspec.json.encode(value), token_id)
+def _write_heartbeat(now: float) -> Statement:
+    return write_meta("checks_heartbeat", msgspec.json.encode((boot_id(), now)))
+
+
+def _rows(edit: Edit) -> Iterator[tuple[str, Statement]]:
+    """Yield the statements of an edit, each with a name for the row that it writes."""
+    for table, changes in (("services", edit.services), ("checks", edit.checks)):
+        for id, value in changes.items():
+            encoded = None if value is None else msgspec.json.encode(value)
+            yield f"{table}:{id}", write_row(table, id, encoded, edit.token_id)
+    removed_checks = (id for id, definition in edit.checks.items() if definition is None)
+    for id in (*removed_checks, *edit.states):
+        yield f"check_states:{id}", write_row("check_states", id, None, key_column="check_id")
+    for id, reason in edit.maintenance.items():
+        yield f"maintenance:{id}", write_row("maintenance", id, reason, edit.token_id, key_column="service_id")
+
+
+def _subjects(edit: Edit, service_ids: Iterable[str]) -> Iterator[Registered]:
+    """Yield whatever a request may name in order to repeat an edit. Maintenance is also a check."""
+    yield from (("services", id) for id in (*edit.services, *service_ids))
+    yield from (("checks", id) for id in edit.checks)
+    yield from (("checks", maintenance_id(id or None)) for id in edit.maintenance)

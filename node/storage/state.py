@@ -15,6 +15,7 @@ import trio
 
 from shoal.node.clock import unix_ms
 from shoal.node.runtime.host import random_bytes, wall_time
+from shoal.node.runtime.slot import release_slot
 from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S, DataFiles, read_inheritance_file
 from shoal.node.storage.database import file_number
 from shoal.node.storage.error import StoreError
@@ -221,6 +222,11 @@ class State:
         self._keyring_changed = True
         self.write_soon()
 
+    def probe_disk(self) -> None:
+        """Write something, so that `failure` soon tells whether the disk works."""
+        self.store.put_probe()
+        self.write_soon()
+
     def write_soon(self, *, is_urgent: bool = True) -> None:
         """Have `run` write what was put in the store's queue."""
         self._queued += 1
@@ -232,8 +238,9 @@ class State:
         """Wait until everything queued so far is on disk.
 
         Raises:
-            StoreError: the write failed. The message starts with `done`, which says what took effect anyway.
+            StoreError: the write failed or hangs. The message starts with `done`, which says what took effect anyway.
         """
+        release_slot()
         wanted = self._queued
         self._awaited.set()
         while self._written < wanted:
@@ -289,10 +296,17 @@ class State:
     # --- direct writes --------------------------------------------------------------------------
 
     async def commit_start(self, incarnation: int) -> None:
-        """Commit the startup transaction, reserving incarnations above `incarnation`. Send nothing before this."""
-        await self.store.save_meta({"reserve": incarnation + RESERVE_STEP})
+        """Commit the startup transaction, reserving incarnations above `incarnation`. Send nothing before this.
+
+        A start that changes only what a running node would queue succeeds even if the disk is full.
+        """
+        self.store.put_meta("reserve", incarnation + RESERVE_STEP)
+        await self.store.flush()
         await self.store.commit_start()
-        await self.files.renew(is_keyring_new=self._is_keyring_new)
+        if self.store.failure:  # `files` repairs them when the disk recovers
+            self.write_soon()
+        else:
+            await self.files.renew(is_keyring_new=self._is_keyring_new)
 
     def changed_tags(self, configured: Mapping[str, str], *, is_reload: bool = False) -> dict[str, str]:
         """Return the configured tags with the runtime changes of this and earlier runs applied."""
@@ -304,7 +318,9 @@ class State:
         hidden = [key for key, value in configured.items() if self.tag_changes.get(key, value) != value]
         if hidden and self._configured_tags is None:
             _log.warning("tags changed at runtime override the configuration: %s; see `shoal tags`", ", ".join(hidden))
-        await self.store.save_meta(self._rebase_tags(configured))
+        for key, value in self._rebase_tags(configured).items():
+            self.store.put_meta(key, value)
+        await self.store.flush()
 
     def put_configured_tags(self, configured: Mapping[str, str]) -> None:
         """Queue the configured tags, and discard the runtime changes to those that differ from last time."""
@@ -350,6 +366,7 @@ class State:
         with trio.CancelScope(shield=True):
             try:
                 await self._write_last()
+                await self.store.wait_idle()
             finally:  # a program whose node has crashed may start another in the same directory
                 self._close_store()
 

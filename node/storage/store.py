@@ -13,7 +13,6 @@ from typing import Literal, TypeVar
 
 import msgspec
 
-from shoal.node.runtime.host import run_in_thread
 from shoal.node.storage.database import Database, Statement, write_meta, write_row
 from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.members import ClockReading, StoredMember, with_states
@@ -329,7 +328,7 @@ class Store(Database):
     async def save_display_name(self, id: MemberId, name: str) -> None:
         """Store this node's name for a peer, or delete it if empty. Raise InvalidRequest if the table is full."""
         query = "SELECT count(*) FROM display_names WHERE id <> ?"
-        [(count,)] = await run_in_thread(self._read, query, (id,), limiter=self._limiter)
+        [(count,)] = await self._read_in_thread(query, (id,))
         if name and count >= DISPLAY_NAMES_MAX:
             raise InvalidRequest(f"{DISPLAY_NAMES_MAX} display names are stored, which is the limit")
         await self._save(write_row("display_names", id, name or None))

@@ -2,7 +2,8 @@
 
 The first incarnation of a run is the larger of the reserve on disk and the Unix time in milliseconds. Each refutation
 or change adds 1. The reserve is kept RESERVE_STEP ahead and is renewed when half of it is used. A refutation therefore
-never waits for the disk, and a restart never reuses an incarnation even if the clock went backward.
+never waits for the disk, and a restart never reuses an incarnation even if the clock went backward. That takes a
+working disk or a working clock. With neither, a run supersedes its predecessor's record when a peer presents it.
 """
 
 from collections.abc import Callable, Iterable
@@ -47,8 +48,8 @@ from shoal.protocol.wire.statement import (
     encode_revocation,
 )
 
-RESERVE_STEP = 1_000_000
-"""Incarnations reserved per disk write: enough for one refutation per second for eleven days."""
+RESERVE_STEP = 1_000
+"""Incarnations reserved per disk write. The clock overtakes them in a second, so it orders starts that cannot write."""
 REFUTATIONS_BURST = 8
 """Refutations allowed in a burst. Each one is gossiped by the whole cluster."""
 REFUTATION_PAUSE = 0.5
@@ -70,7 +71,7 @@ RECORD_GROWTH_MAX = 27
 PROOF_PAUSE = 10
 """Probe intervals between records published in response to `RecordReq`. Honest members ask every thirty."""
 FORGOTTEN_AHEAD_MAX = 1 << 32
-"""How far an earlier run may be ahead: about 4,000 restarts in quick succession, or a clock that was 50 days fast."""
+"""How far an earlier run may be ahead: a clock that was 50 days fast."""
 DUPLICATES_BURST = 4
 """Reports of a duplicate identity that are acted on in a burst; after that, one per probe interval. The reports cannot
 be verified."""
@@ -111,7 +112,7 @@ class OwnRecord:
     """Signs this node's records and adds them to the member list. Nothing else writes that entry."""
 
     def __init__(self, context: Context, gossip: Gossiper, profile: Profile, incarnation: int, sign: Sign) -> None:
-        """Sign the first record. The reserve for `incarnation` must already be on disk.
+        """Sign the first record. The reserve for `incarnation` should already be on disk.
 
         Raises:
             InvalidRequest: the name, tags or display name are invalid or too large.

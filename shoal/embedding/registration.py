@@ -61,8 +61,7 @@ async def heartbeat(facade: Facade, service_id: str, status: str, output: str) -
     if not ids:
         raise no_ttl
     try:
-        for id in ids:
-            await facade.services.update_ttl(id, *report)
+        await facade.services.update_ttls(ids, *report)
     except NotTtl:  # another task removed it
         raise no_ttl from None
 

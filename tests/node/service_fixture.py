@@ -13,8 +13,6 @@ from shoal.node.services import registry as registry_module
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.registry import ServiceRegistry
 from shoal.node.services.restore import restore_services
-from shoal.node.storage.database import Batch, Statement
-from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import ServiceStore
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
@@ -68,8 +66,7 @@ class ServiceFixture:
         self._nursery = nursery
         self._scope = trio.CancelScope()
         self._began = trio.current_time()
-        for name in ("_save", "_save_unsynced"):
-            monkeypatch.setattr(Store, name, _save_at_once)
+        monkeypatch.setattr("shoal.node.storage.database.run_in_thread", _run_at_once)
         monkeypatch.setattr(registry_module.ServiceRegistry.__init__, "__kwdefaults__", self._defaults())
 
     def _defaults(self) -> dict[str, Any]:
@@ -130,13 +127,10 @@ class ServiceFixture:
         return Check.decode(id, self.published[check_key(id)])
 
 
-async def _save_at_once(store: Store, *statements: Statement) -> None:
+async def _run_at_once(work, *arguments, limiter=None):
     """Write in this thread: a mock clock would advance while another one writes."""
     await trio.lowlevel.checkpoint()
-    batch = Batch(list(statements))
-    store._commit(batch)
-    if batch.failure:
-        raise StoreError(batch.failure)
+    return work(*arguments)
 
 
 def refusing(reason: str) -> Callable[..., None]:

@@ -12,15 +12,18 @@ results were current, so the write rate does not grow with the number of checks.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from math import inf
+from typing import NamedTuple
 
 import msgspec
 import trio
 
 from shoal.node.runtime.host import wall_time
+from shoal.node.runtime.slot import release_slot
 from shoal.node.storage.data_files import RETRY_S
-from shoal.node.storage.error import StoreError
+from shoal.node.storage.disk_worker import DiskStalled
+from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.services import ServiceStore, StoredState
 from shoal.protocol.catalog.check import CheckStatus
 
@@ -32,6 +35,15 @@ WAIT_S_MAX = 1.0
 """The limit for long TTLs: far more than an unsynced write takes, and less than the timeouts of clients."""
 
 _log = logging.getLogger("shoal.check")
+
+
+class Report(NamedTuple):
+    """What an application has reported to a TTL check."""
+
+    check_id: str
+    ttl_s: float
+    status: CheckStatus
+    output: str
 
 
 class _Write(msgspec.Struct):
@@ -81,24 +93,33 @@ class CheckStates:
         for states in (self._waiting, self._writing, self._stored, self._statuses):
             states.pop(id, None)
 
-    async def save(self, id: str, ttl_s: float, status: CheckStatus, output: str) -> None:
-        """Queue a report. If the stored state cannot stand in for it, wait for the write unless the disk is slow.
+    async def save(self, reports: Iterable[Report]) -> None:
+        """Queue reports. If a stored state cannot stand in for one, wait for the write unless the disk is slow.
 
         Raises:
             StoreError: the write failed. It is retried with the next batch.
         """
-        now = self._unix_time()
-        state = StoredState(status, output, now + ttl_s)
-        stored = self._stored.get(id)
-        if stored is not None and stored.status is status and stored.expires_at > now + 2 * WRITTEN_EVERY_S:
-            self._waiting[id] = state
-            self._work.set()
+        urgent_ttls_s = [report.ttl_s for report in reports if self._queue(report)]
+        if not urgent_ttls_s:
             return
-        self._write_soon(id, state)
         write = self._next_write
-        await self._wait_for(write, min(WAIT_S_MAX, ttl_s * WAIT_SHARE))
+        release_slot()
+        await self._wait_for(write, min(WAIT_S_MAX, min(urgent_ttls_s) * WAIT_SHARE))
         if write.failure:
-            raise StoreError(write.failure)
+            with already_in_effect("the status is in effect"):
+                raise StoreError(write.failure)
+
+    def _queue(self, report: Report) -> bool:
+        """Queue a report, and return whether it must be written at once."""
+        now = self._unix_time()
+        state = StoredState(report.status, report.output, now + report.ttl_s)
+        stored = self._stored.get(report.check_id)
+        if stored is not None and stored.status is report.status and stored.expires_at > now + 2 * WRITTEN_EVERY_S:
+            self._waiting[report.check_id] = state
+            self._work.set()
+            return False
+        self._write_soon(report.check_id, state)
+        return True
 
     async def _wait_for(self, write: _Write, timeout_s: float) -> None:
         waiting_since = min(self._busy_since, trio.current_time())
@@ -143,7 +164,8 @@ class CheckStates:
             if self._writing:
                 await self._store.save_states(dict(self._writing))
         except StoreError as error:
-            write.failure = str(error)
+            # No report waits for a slow disk, so none fails because of one.
+            write.failure = "" if isinstance(error, DiskStalled) else str(error)
             for id in self._writing:
                 self._stored.pop(id, None)
             self._waiting = self._writing | self._waiting

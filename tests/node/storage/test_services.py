@@ -340,7 +340,7 @@ async def test_restart_logs_and_drops_unreadable_rows(
 
 
 @pytest.mark.parametrize("call", ["register", "check", "deregister", "drop check", "enable", "disable"])
-async def test_change_on_a_full_disk_has_no_effect(
+async def test_change_on_a_full_disk_takes_effect_and_is_saved_later(
     autojump_clock: MockClock, fixture: ServiceFixture, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:
     async def act(registry: ServiceRegistry) -> None:
@@ -364,13 +364,57 @@ async def test_change_on_a_full_disk_has_no_effect(
     before = (registry.services(), registry.checks(), dict(fixture.published))
     with monkeypatch.context() as broken:
         broken.setattr(Store, "_commit", refusing("the disk is full"))
-        with pytest.raises(StoreError, match="the disk is full"):
-            await act(registry)
-    assert (registry.services(), registry.checks(), fixture.published) == before
+        for _ in range(2):
+            with pytest.raises(StoreError, match=r"in effect.*the disk is full.*restart"):
+                await act(registry)
+        after = (registry.services(), registry.checks(), dict(fixture.published))
+        assert after[:2] != before[:2]
+        assert after[2] != before[2]
+    await act(registry)
+    assert ServiceStore(fixture.store).load().services == after[0]
     again = await fixture.start()
-    assert (again.services(), again.checks()) == before[:2]
-    await act(again)
-    assert (again.services(), again.checks()) != before[:2]
+    assert (again.services(), again.checks()) == after[:2]
+
+
+async def test_only_a_request_with_an_unsaved_change_fails(autojump_clock, fixture, monkeypatch):
+    registry = await fixture.start()
+    await registry.register_service(WEB, [ttl("c")])
+    await registry.register_service(Service("db", "db"), [ttl("d")])
+    commit = Store._commit
+    monkeypatch.setattr(Store, "_commit", refusing("the disk is full"))
+    with pytest.raises(StoreError):
+        await registry.deregister_check("d")
+    with pytest.raises(StoreError):
+        await registry.register_service(Service("db", "db"), replace_checks=True)
+    await registry.register_service(WEB, [ttl("c")])
+    await registry.set_maintenance(None, enabled=False, reason="")
+    assert not await registry.deregister_service("unknown")
+    monkeypatch.setattr(Store, "_commit", commit)
+
+
+async def test_heartbeat_on_a_full_disk_reaches_every_check(autojump_clock, fixture, monkeypatch):
+    registry = await fixture.start()
+    await registry.register_service(WEB, [ttl("c"), ttl("d")])
+    monkeypatch.setattr(Store, "_commit", refusing("the disk is full"))
+    with pytest.raises(StoreError, match="in effect"):
+        await registry.update_ttls(["c", "d"], PASSING, "")
+    assert {check.status for check in registry.checks().values()} == {PASSING}
+
+
+async def test_unsaved_changes_are_limited_but_a_drain_is_not(autojump_clock, fixture, monkeypatch):
+    monkeypatch.setattr("shoal.node.storage.services.UNSAVED_MAX", 2)
+    registry = await fixture.start()
+    await registry.register_service(WEB)
+    with monkeypatch.context() as broken:
+        broken.setattr(Store, "_commit", refusing("the disk is full"))
+        for name, outcome in (("a", "in effect"), ("b", "in effect"), ("c", "nothing was changed")):
+            with pytest.raises(StoreError, match=outcome):
+                await registry.register_service(Service(name, name))
+        with pytest.raises(StoreError, match="in effect"):
+            await registry.deregister_service("web1")
+    await fixture.store.check()
+    await registry.register_service(Service("d", "d"))
+    assert sorted(ServiceStore(fixture.store).load().services) == sorted(registry.services()) == ["a", "b", "d"]
 
 
 async def test_ttl_status_after_a_full_disk_is_written_later(
