@@ -15,7 +15,6 @@ The node then advertises its address on the route to the peer, as a *trial*. It 
 to it, and goes back if none does, or if one connects to the former address after all.
 """
 
-from math import inf
 from typing import Final
 
 import trio
@@ -31,8 +30,6 @@ JOINS_MIN: Final = 3
 """A seed sends one ping during a join. These joins also give a slow seed the time to open its watch connection."""
 PATIENCE_INTERVALS: Final = 20
 """Probe intervals in which members should reach an address that works, even if TCP has to repeat several packets."""
-RETRY_S: Final = 600.0
-"""The pause after a trial that has failed. Each trial moves the node's services, so they must be rare."""
 
 
 class AddressTrial:
@@ -55,7 +52,6 @@ class AddressTrial:
         """Whether a seed's ping got no ack, or a member had to connect to another address than the advertised one."""
         self._intervals_left = PATIENCE_INTERVALS
         """Until the candidate is tried, or until its trial ends."""
-        self._retry_at = -inf
         self._has_candidate = trio.Event()
 
     # --- evidence -------------------------------------------------------------------------------
@@ -107,7 +103,8 @@ class AddressTrial:
     @property
     def _may_try(self) -> bool:
         is_unproven = self._watch.advertised.host not in (self._proven_host, self._candidate)
-        return bool(self._candidate) and is_unproven and self._former is None and self._driver.now >= self._retry_at
+        has_candidate = bool(self._candidate) and not self._watch.is_rejected(self._candidate)
+        return has_candidate and is_unproven and self._former is None
 
     @property
     def _expects_connection(self) -> bool:
@@ -145,6 +142,7 @@ class AddressTrial:
             return
         former = self._watch.advertised
         if self._watch.move(self._candidate, "no member reaches this node, so it tries its address on their network"):
+            self._watch.known_hosts.replace(former.host, self._candidate)
             self._former = former
             self._intervals_left = PATIENCE_INTERVALS
         else:
@@ -157,10 +155,8 @@ class AddressTrial:
             self._reset()
         elif self._proven_host == former.host:
             self._undo(former, "a member has reached the former address")
-        elif self._proven_host == self._candidate:
-            self._watch.known_hosts.replace(former.host, self._candidate)
-            if is_over:
-                self._reset()
+        elif is_over and self._proven_host == self._candidate:
+            self._reset()
         elif is_over:
             self._undo(former, "no member reaches the new address either, so check the firewall and --advertise")
 
@@ -170,7 +166,7 @@ class AddressTrial:
         self._give_up()
 
     def _give_up(self) -> None:
-        self._retry_at = self._driver.now + RETRY_S
+        self._watch.reject(self._candidate)
         self._reset()
 
     def _reset(self) -> None:

@@ -26,7 +26,7 @@ def choose_address(bound: Address, advertise: Address | None, state: State) -> A
     Raises:
         InvalidRequest: as `advertise_address` does.
     """
-    if is_detected(bound, advertise) and state.contacts:
+    if is_detected(bound, advertise):
         for host in state.store.load_known_hosts() or _find_inherited_host(bound, state):
             if is_usable(host, bound):
                 return Address(host, bound.port)

@@ -17,9 +17,10 @@ from typing import NamedTuple
 import trio
 
 from shoal.node.process.periodic import sleep_until_due
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.stable_address import STABLE, find_drawbacks
 from shoal.node.transport.driver import Driver
-from shoal.node.transport.known_hosts import ROUTES_MAX, KnownHosts, is_detected, route_hosts
+from shoal.node.transport.known_hosts import ROUTES_MAX, KnownHosts, has_link, is_detected, route_hosts
 from shoal.node.transport.resolver import advertise_address, is_own_host, is_wildcard, source_host
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -30,6 +31,8 @@ CHECK_INTERVAL_S = 10.0
 REFUTATIONS_MIN = 3
 """Refutations within the window that suggest a wrong address. Packet loss alone causes one or two."""
 REFUTATION_WINDOW_S = 60.0
+RETRY_S = 600.0
+"""The pause before a host is tried again after it did not help. Each move takes the node's services with it."""
 
 _log = logging.getLogger("shoal.address")
 
@@ -38,6 +41,11 @@ class _Refutation(NamedTuple):
     at: float
     received_count: int
     """The valid datagrams that had arrived by then."""
+
+
+class _Rejection(NamedTuple):
+    host: str
+    until: float
 
 
 class AddressWatch:
@@ -51,8 +59,7 @@ class AddressWatch:
         self._bound = driver.datagrams.address
         self.is_detected = is_detected(self._bound, advertise)
         self.known_hosts = known_hosts or KnownHosts()
-        self._unrouted_host = ""
-        """The host that the node left because nothing arrived there, as when the link of its interface is down."""
+        self._rejected = _Rejection("", driver.now)
         self._record_lock = record_lock
         self._refutations: deque[_Refutation] = deque(maxlen=REFUTATIONS_MIN)
         driver.subscribe(lambda _: self._refutations.append(_Refutation(driver.now, self._received_count)), Refuted)
@@ -87,6 +94,12 @@ class AddressWatch:
 
     def check(self) -> None:
         """Replace the advertised address if it has stopped working or will expire, or else warn if it seems wrong."""
+        try:
+            self._check()
+        except OSError as error:
+            _log.warning("cannot check this machine's addresses: %s", find_shortage(error) or error)
+
+    def _check(self) -> None:
         advertised = self.advertised
         if self.is_detected and (found := self._choose_host(advertised.host)) != advertised.host:
             self._follow(advertised.host, found)
@@ -103,10 +116,11 @@ class AddressWatch:
         """Return the host to advertise from now on, which is usually the current one."""
         if better := self.known_hosts.find_better(current, self._bound):
             return better
-        if self._has_stopped_working(current):
+        if not is_own_host(current):
             return self._find_host(current)
-        if self._unrouted_host and self._hosts_toward_contacts()[:1] == [self._unrouted_host]:
-            return self._unrouted_host
+        if self._is_silent:
+            found = self._find_host(current)
+            return current if self.is_rejected(found) else found
         current_ip = ip_address(current)
         drawbacks = find_drawbacks(current_ip)
         if drawbacks == STABLE:
@@ -115,12 +129,9 @@ class AddressWatch:
         is_better = found_ip.version == current_ip.version and find_drawbacks(found_ip) < drawbacks
         return str(found_ip) if is_better else current
 
-    def _has_stopped_working(self, host: str) -> bool:
-        """Return whether the machine lost the address, or no datagram arrived throughout the recent suspicions."""
-        return not is_own_host(host) or self._is_silent
-
     @property
     def _is_silent(self) -> bool:
+        """Whether no datagram arrived throughout the recent suspicions."""
         return self.seems_unreachable and self._refutations[0].received_count == self._received_count
 
     def _find_host(self, current: str) -> str:
@@ -135,23 +146,32 @@ class AddressWatch:
     def _hosts_toward_contacts(self) -> list[str]:
         book = self._driver.engine.context.book
         contacts = filter(None, map(book.get, book.ids()[-ROUTES_MAX:]))
-        return self.hosts_toward([contact.address.host for contact in contacts])
+        return route_hosts(self._bound, [source_host(contact.address.host) for contact in contacts])
 
     def hosts_toward(self, peers: Sequence[str]) -> list[str]:
         """Return this machine's hosts on the routes to some others that it can advertise, the most common first."""
-        return route_hosts(self._bound, map(source_host, peers))
+        try:
+            return route_hosts(self._bound, map(source_host, peers))
+        except OSError:  # a shortage, which `check` reports
+            return []
 
     def _follow(self, old: str, new: str) -> None:
         """Move to another host, and remember whether to return to the old one."""
-        is_lost = not is_own_host(old)
-        is_unrouted = self._is_silent and not is_lost
+        is_lost = not is_own_host(old) or not has_link(old)
         if not self.move(new, "this machine's address changed"):
             return
-        self._unrouted_host = old if is_unrouted else ""
         if is_lost:
             self.known_hosts.use(new)
         else:
             self.known_hosts.replace(old, new)
+
+    def reject(self, host: str) -> None:
+        """Record that a move to a host did not help."""
+        self._rejected = _Rejection(host, self._driver.now + RETRY_S)
+
+    def is_rejected(self, host: str) -> bool:
+        """Return whether a host has recently failed to help."""
+        return host == self._rejected.host and self._driver.now < self._rejected.until
 
     def move(self, host: str, reason: str) -> bool:
         """Advertise another host, and return whether that was possible. The caller holds the record's lock."""

@@ -7,11 +7,12 @@ keeps a list in order of preference, and advertises the first address on it that
 
 from collections import Counter
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Final
 
 from shoal.node.runtime.stable_address import STABLE, find_drawbacks
-from shoal.node.transport.resolver import ip_versions, is_own_host, is_wildcard, source_host
+from shoal.node.transport.resolver import default_route_host, ip_versions, is_own_host, is_wildcard, source_host
 from shoal.protocol.address import Address, is_loopback
 
 HOSTS_MAX: Final = 4
@@ -73,4 +74,20 @@ def is_usable(host: str, bound: Address) -> bool:
     # With `ip_nonlocal_bind`, which hosts with floating addresses set, any address can be bound. But only the route to
     # one of the machine's own addresses starts at that address.
     is_present = is_own_host(host) and source_host(host) == host
-    return is_present and _can_advertise(host, bound) and find_drawbacks(ip_address(host)) == STABLE
+    if not is_present or not _can_advertise(host, bound):
+        return False
+    return find_drawbacks(ip_address(host)) == STABLE and has_link(host)
+
+
+def has_link(host: str) -> bool:
+    """Return whether the interface with an address is running. One whose link is down keeps its address."""
+    if host == default_route_host(ip_address(host).version):
+        return True
+    import psutil  # slow to import, and most nodes never get here
+
+    with suppress(OSError):
+        states = psutil.net_if_stats()
+        for name, entries in psutil.net_if_addrs().items():
+            if name in states and any(entry.address == host for entry in entries):
+                return states[name].isup
+    return True

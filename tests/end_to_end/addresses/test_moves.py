@@ -86,6 +86,22 @@ def test_agent_returns_to_an_address_that_its_host_had_lost(hosts, restarts):
     wait_until("n3 is back at its address", lambda: hosts.are_at(*PRIVATE), 40)
 
 
+@pytest.mark.long
+def test_agent_that_starts_while_its_link_is_down_uses_the_other_for_that_long(hosts):
+    agent = form_on_private_network(hosts)
+    restart(agent, between=lambda: hosts.configure(3, "link set eth0 down"))
+    assert agent.rows()["n3"]["address"] == f"{public(3)}:{PORT}"
+    hosts.configure(3, "link set eth0 up")
+    wait_until("n3 is back at its address", lambda: hosts.are_at(*PRIVATE), 40)
+
+
+def test_agent_without_members_keeps_its_address_too(hosts):
+    agent = hosts.agent(1)
+    agent.start()
+    restart(agent, between=lambda: hosts.configure(1, f"route add default via {private(254)} metric 50"))
+    assert agent.rows()["n1"]["address"] == f"{public(1)}:{PORT}"
+
+
 def test_restart_keeps_the_address_despite_a_new_default_route(hosts):
     hosts.filter(STATEFUL_FIREWALL)
     agent = form_on_private_network(hosts)
@@ -122,4 +138,5 @@ def test_move_that_does_not_help_is_undone(hosts):
     agent = hosts.agent(2)
     agent.start(join=[f"{private(1)}:{PORT}"])
     wait_until("n2 has moved and returned", lambda: len(hosts.moves()) == 2, SETTLE_S)
-    hold_for(30, "n2 stays", lambda: agent.rows()["n2"]["address"].startswith(public(2)))
+    assert "no member reaches the new address either" in hosts.moves()[1]
+    hold_for(45, "n2 stays", lambda: agent.rows()["n2"]["address"].startswith(public(2)))

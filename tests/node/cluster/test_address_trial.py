@@ -7,9 +7,10 @@ import trio
 
 from shoal.node.cluster.address_trial import JOINS_MIN, PATIENCE_INTERVALS, AddressTrial
 from shoal.node.cluster.attempt import Attempt
-from shoal.node.transport import address_watch
+from shoal.node.transport import address_watch, known_hosts
 from shoal.node.transport.address_watch import AddressWatch
 from shoal.protocol.address import Address
+from shoal.protocol.swim.effects import Refuted
 from tests.node.node_harness import NodeHarness
 
 PORT = 7946
@@ -51,6 +52,8 @@ class Host:
 @pytest.fixture(autouse=True)
 def private_route(monkeypatch):
     monkeypatch.setattr(address_watch, "source_host", lambda _: PRIVATE)
+    monkeypatch.setattr(address_watch, "is_own_host", lambda _: True)
+    monkeypatch.setattr(known_hosts, "is_usable", lambda *_: True)
 
 
 @asynccontextmanager
@@ -58,6 +61,7 @@ async def running(known_at=None, advertise=None):
     host = Host(known_at, advertise)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(host.trial.run)
+        nursery.start_soon(host.watch.run)
         yield host
         nursery.cancel_scope.cancel()
 
@@ -77,6 +81,17 @@ async def test_trial_is_kept_only_if_it_helps(autojump_clock, reached_at, final)
         await host.join()
         await host.wait(PATIENCE_INTERVALS / 2)
         assert host.address == final
+
+
+async def test_watch_neither_ends_a_trial_nor_repeats_it(autojump_clock):
+    async with running() as host:
+        await host.join()
+        await host.wait(PATIENCE_INTERVALS - 2)
+        assert host.address == PRIVATE
+        await host.wait(3)
+        host.node.driver.perform([Refuted()] * address_watch.REFUTATIONS_MIN)
+        await trio.sleep(2 * address_watch.CHECK_INTERVAL_S)
+        assert host.address == PUBLIC
 
 
 async def test_address_that_a_member_has_reached_stays(autojump_clock):

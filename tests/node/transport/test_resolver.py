@@ -147,7 +147,7 @@ def test_own_hosts_are_known() -> None:
         ("x" * 70 + ".example", "cannot be resolved"),
         ("a:b", "invalid port 'b'"),
         ("", "has no host"),
-        ("http://x", "invalid port"),
+        ("http://x", "not host:port"),
     ],
 )
 async def test_resolve_rejects_invalid_and_unknown_names(
