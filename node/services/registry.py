@@ -38,6 +38,7 @@ from shoal.protocol.catalog.definition import CheckDefinition, NotTtl, check_def
 from shoal.protocol.catalog.duration import SECOND, format_duration
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service, name_service, service_key
+from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
 REAP_EVERY_S = 30.0
@@ -183,7 +184,7 @@ class ServiceRegistry:
                 await trio.lowlevel.checkpoint()
             if await self._apply_if_permitted(edit):
                 self._restart_timers(named_checks)
-        await self.store.flush(("services", named_service.id))
+        await self.store.flush(("services", named_service.id), f"service {quote(named_service.id)} is registered")
 
     async def register_check(self, definition: CheckDefinition, *, token_id: str = "") -> None:
         """Register or replace a service check or node check. An existing check keeps its status and output.
@@ -197,7 +198,7 @@ class ServiceRegistry:
         async with self._lock:
             if await self._apply_if_permitted(self._inventory.plan_check(named, token_id=token_id)):
                 self._restart_timers([named])
-        await self.store.flush(("checks", named.id))
+        await self.store.flush(("checks", named.id), f"check {quote(named.id)} is registered")
 
     async def configure(self, definitions: Definitions) -> tuple[str, ...]:
         """Apply the definitions from configuration files, and return a line describing each change.
@@ -227,7 +228,7 @@ class ServiceRegistry:
             edit = self._inventory.plan_removal(service_id)
             if edit:
                 await self._apply_if_permitted(edit)
-        await self.store.flush(("services", service_id))
+        await self.store.flush(("services", service_id), f"service {quote(service_id)} is deregistered")
         return bool(edit) or await self.retire_lost_service(service_id)
 
     async def retire_lost_service(self, name: str) -> bool:
@@ -240,7 +241,7 @@ class ServiceRegistry:
         async with self._lock:
             edit = self._inventory.plan_check_removal([check_id])
             await self._apply_if_permitted(edit)
-        await self.store.flush(("checks", check_id))
+        await self.store.flush(("checks", check_id), f"check {quote(check_id)} is deregistered")
         return bool(edit)
 
     async def set_maintenance(self, service_id: str | None, *, enabled: bool, reason: str, token_id: str = "") -> None:
@@ -256,7 +257,9 @@ class ServiceRegistry:
             await self._apply_if_permitted(
                 self._inventory.plan_maintenance(service_id, enabled=enabled, reason=reason, token_id=token_id)
             )
-        await self.store.flush(("checks", maintenance_id(service_id)))
+        subject = "the node" if service_id is None else f"service {quote(service_id)}"
+        done = f"{subject} is in maintenance" if enabled else f"{subject} is out of maintenance"
+        await self.store.flush(("checks", maintenance_id(service_id)), done)
 
     async def update_ttl(self, check_id: str, status: CheckStatus, output: str) -> None:
         """Like `update_ttls`, for one check."""

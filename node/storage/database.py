@@ -13,6 +13,7 @@ Before each commit, the open files are compared with those at their paths. If th
 replaced, writes would otherwise succeed and then be missing at the next start.
 """
 
+import errno
 import logging
 import os
 import sqlite3
@@ -33,7 +34,17 @@ from shoal.node.storage.error import StoreError, describe_sqlite_error, store_er
 from shoal.node.storage.file import draft_of, publish, sync_path
 from shoal.node.storage.lock import DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
-from shoal.node.storage.schema import MIGRATIONS, connect, disconnect, finish_draft, migrate, remove_database, shrink
+from shoal.node.storage.schema import (
+    MIGRATIONS,
+    ExclusiveConnection,
+    check_database,
+    connect,
+    disconnect,
+    finish_draft,
+    migrate,
+    remove_database,
+    shrink,
+)
 
 DATABASE_NAME = "state.db"
 LOG_SUFFIX = "-wal"
@@ -69,6 +80,30 @@ def _write_probe() -> Statement:
     return write_meta("tried_at", wall_time())
 
 
+def _connect_or_copy(path: Path) -> sqlite3.Connection:
+    """Open a database. SQLite cannot even read it without a WAL, so if that does not fit, copy it into memory."""
+    try:
+        return connect(path)
+    except StoreError:
+        if not _lacks_space_for(Path(f"{path}{LOG_SUFFIX}")):
+            raise
+    from shoal.node.storage.snapshot import load_snapshot  # few starts need it
+
+    copy = load_snapshot(path)
+    with store_errors(path, "read"):
+        check_database(copy, path)
+    return copy
+
+
+def _lacks_space_for(file: Path) -> bool:
+    try:
+        file.touch(mode=0o600, exist_ok=False)
+        file.unlink()
+    except OSError as error:
+        return error.errno in (errno.ENOSPC, errno.EDQUOT)
+    return False
+
+
 class Batch(msgspec.Struct):
     """The statements of one transaction, and its result."""
 
@@ -97,6 +132,7 @@ class Database:
         is_draft: bool,
         new_files: NewFiles | None = None,
         is_migrated: bool = False,
+        is_copy: bool = False,
     ) -> None:
         """Wrap a connection with an open transaction. `new_files` is removed if a first start fails."""
         self.path = path
@@ -104,6 +140,8 @@ class Database:
         self._connection = connection
         self._new_files = new_files
         self._is_draft = is_draft
+        self._is_copy = is_copy
+        """Whether the connection leads to a copy in memory, because the disk was too full to open the file."""
         self._is_abandoned = False
         self._is_starting = True
         self._files: dict[Path, FileNumber | None] = {}
@@ -159,7 +197,7 @@ class Database:
                 new_files.on_locked(path)
                 undo.callback(new_files.remove)
                 remove_database(draft_of(path))  # left by a crash
-            connection = connect(draft_of(path) if is_draft else path, is_draft=is_draft)
+            connection = connect(draft_of(path), is_draft=True) if is_draft else _connect_or_copy(path)
             undo.callback(disconnect, connection)
             with store_errors(path):
                 is_migrated = connection.execute("PRAGMA user_version").fetchone()[0] < len(MIGRATIONS)
@@ -167,7 +205,10 @@ class Database:
             migrate(connection, path)
             undo.pop_all()
         created = new_files if is_draft else None
-        return cls(path, lock, connection, is_draft=is_draft, new_files=created, is_migrated=is_migrated)
+        is_copy = not isinstance(connection, ExclusiveConnection)
+        return cls(
+            path, lock, connection, is_draft=is_draft, new_files=created, is_migrated=is_migrated, is_copy=is_copy
+        )
 
     async def commit_start(self) -> None:
         """Commit the startup transaction, and sync new directory entries. Later saves commit on their own."""
@@ -192,6 +233,7 @@ class Database:
         deferrable, self._deferrable = self._deferrable, None
         try:
             with store_errors(self.path):
+                self._require_file()
                 if not self._is_draft and any(found.name not in self._names for found in self.path.parent.iterdir()):
                     sync_path(self.path.parent)
                 self._connection.execute("COMMIT")
@@ -201,6 +243,10 @@ class Database:
             self._connection.rollback()
             self._retry(Batch(retried=deferrable))
             self._set_failure(str(error))
+
+    def _require_file(self) -> None:
+        if self._is_copy:
+            raise StoreError(f"{self.path} cannot be written: the disk is full")
 
     def abandon_start(self) -> None:
         """Make `close` undo a first start even after `commit_start`. An existing database is not affected."""
@@ -356,7 +402,8 @@ class Database:
             batch.failure = f"{self.path} was not written"  # what other savers see after an unexpected error
             try:
                 if not self._is_starting:
-                    self._check_files()
+                    with store_errors(self.path):
+                        self._check_files()
                     self._connection.execute(f"PRAGMA synchronous = {'FULL' if batch.is_synced else 'NORMAL'}")
                     self._connection.execute("BEGIN IMMEDIATE")
                 for query, parameters in batch.statements:
@@ -453,11 +500,21 @@ class Database:
                 f"{self.path} {what}: the data directory was deleted, moved or replaced while the node was running; "
                 "put it back, or restart the node to use its current contents"
             )
-        if moved:
+        if self._is_copy:
+            self._replace_copy()
+        elif moved:
             self._replace_log(moved[0])
         held = os.fstat(self._lock.descriptor)
         if file_number(self._lock.path) != (held.st_dev, held.st_ino):
             self._lock.renew()
+
+    def _replace_copy(self) -> None:
+        """Open the file, which may be possible by now. The copy has no change that is not also queued."""
+        copy, self._connection = self._connection, connect(self.path)
+        copy.close()
+        self._is_copy = False
+        self._remember_files()
+        sync_path(self.path.parent)
 
     def _replace_log(self, log: Path) -> None:
         """Checkpoint a WAL that was deleted but is still open, and start a new one."""

@@ -148,15 +148,15 @@ class ServiceStore:
         row = self._unsaved.get(subject)
         return row is None or not self._store.is_queued(row)
 
-    async def flush(self, subject: Registered) -> None:
-        """Wait until the changes to a service or a check are on disk.
+    async def flush(self, subject: Registered, done: str) -> None:
+        """Wait until the changes to a service or a check are on disk. `done` says in the error what has happened.
 
         Raises:
             StoreError: the write failed or hangs. It is retried.
         """
         if not self._is_saved(subject):
             release_slot()
-            with trio.CancelScope(shield=True), already_in_effect("the change is in effect"):
+            with trio.CancelScope(shield=True), already_in_effect(f"{done}, and the change is in effect"):
                 await self._store.flush()
 
     async def save(self, edit: Edit) -> None:

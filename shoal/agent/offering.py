@@ -40,7 +40,9 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
                 await facade.services.deregister_service(METRICS_ID)
         elif wanted != held:
             await facade.services.register_service(wanted)
-    except (InvalidRequest, StoreError) as error:
+    except StoreError as error:
+        _log.warning("%s", error)
+    except InvalidRequest as error:
         _log.warning("cannot register the metrics service: %s", error)
     return "" if wanted is None else wanted.address
 

@@ -15,7 +15,7 @@ from shoal.cli.peer_lookup import PEERS_PATH, check_joined_since, confirm_id, fe
 from shoal.cli.root import Failure
 from shoal.cli.session import JsonObject, Session, agent_command
 from shoal.cli.signers import members_if_readable, warn_if_signer_left
-from shoal.client.error import ClientError, RefusedError
+from shoal.client.error import NOT_STORED, ClientError, RefusedError
 from shoal.client.exchange import segment
 from shoal.client.typed import unexpected
 from shoal.node.clock import unix_ms
@@ -28,7 +28,6 @@ VERSION_LIMIT = 1 << 48
 """Larger than any realistic Unix time in milliseconds."""
 
 ALREADY_EXISTS = "ALREADY_EXISTS"
-NOT_STORED = "NOT_STORED"
 
 
 def _check_id(_context: click.Context, _parameter: click.Parameter, text: str) -> str:

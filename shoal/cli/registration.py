@@ -13,7 +13,7 @@ from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import AddressParam, DurationParam, PathParam, TagParam
 from shoal.cli.root import Failure
 from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
-from shoal.client.error import ClientError, RefusedError
+from shoal.client.error import NOT_STORED, ClientError, RefusedError
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.escape import escape
 from shoal.protocol.url_mask import mask_url
@@ -64,10 +64,18 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
         for warning in warnings:
             print_text(f"shoal: {escape(warning)}", err=True)
     registered = []
+    unsaved_count = 0
     for definition in definitions:
         name = definition.pop("name")
         port = definition.pop("port", 0)
-        one = session.client._register(name, port, definition)  # without Python's warnings, since it prints its own
+        try:
+            one = session.client._register(name, port, definition)  # without Python's warnings: it prints its own
+        except RefusedError as error:
+            if error.code != NOT_STORED:
+                raise
+            print_text(f"shoal: {escape(error.sentence)}", err=True)
+            unsaved_count += 1  # a full disk must not keep the other services from taking effect
+            continue
         registered.append(one)
         for warning in one.get("warnings", ()):
             if not any(shown.endswith(warning) for shown in warnings):  # the agent repeats those about the file
@@ -78,6 +86,8 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
             print_text(escape(f"registered {one['id']}{note}"))
     if session.as_json:
         print_json(registered)
+    if unsaved_count:
+        raise Failure(f"the agent could not save {unsaved_count} of {len(definitions)} registrations")
 
 
 def _read_flags(**flags: Any) -> dict[str, Any]:

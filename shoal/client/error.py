@@ -1,5 +1,8 @@
 """The client's exceptions."""
 
+NOT_STORED = "NOT_STORED"
+"""The `code` of a `RefusedError` if the agent could not write to its disk."""
+
 
 class ClientError(Exception):
     """The base class for failed requests. Its message is suitable for showing to a user.
@@ -9,7 +12,7 @@ class ClientError(Exception):
 
 
 class RefusedError(ClientError):
-    """The agent rejected the request, which therefore had no effect.
+    """The agent rejected the request. It had no effect, unless the code is `NOT_STORED` and the message says otherwise.
 
     Attributes:
         status: the HTTP status code.

@@ -74,7 +74,7 @@ class Client(HttpClient):
     Args:
         url: the agent's address, as `http://host:port` or `https://host:port`.
         token: the API token, if the agent requires one.
-        timeout: the time limit for each whole request, in seconds. The default is 10.
+        timeout: the time limit for each whole request, in seconds. The default is 10, and 15 for a write.
         ca_file: a PEM file of CA certificates to trust instead of the system's.
         client_cert: a PEM certificate to present, if the agent requires one.
         client_key: its private key, if that is in a separate file.

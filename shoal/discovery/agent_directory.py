@@ -6,11 +6,11 @@ from http import HTTPStatus
 
 from shoal.api.dns.names import ServiceName
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer
-from shoal.client.error import ClientError, RefusedError
+from shoal.client.error import NOT_STORED, ClientError, RefusedError
 from shoal.client.exchange import segment
 from shoal.client.http import Client
 from shoal.client.service_watch import watch_instances
-from shoal.discovery.directory import AccessDenied, Registration, Watch
+from shoal.discovery.directory import AccessDenied, NotStored, Registration, Watch
 from shoal.discovery.endpoint import Endpoint, Weighted
 from shoal.node.arguments import as_list
 from shoal.protocol.address import split_host_port
@@ -83,4 +83,6 @@ def _translating_errors() -> Iterator[None]:
     except ClientError as error:
         if isinstance(error, RefusedError) and error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
             raise AccessDenied(str(error)) from error
+        if isinstance(error, RefusedError) and error.code == NOT_STORED:
+            raise NotStored(str(error)) from error
         raise ConnectionError(str(error)) from error

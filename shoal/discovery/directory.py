@@ -20,6 +20,10 @@ class AccessDenied(ConnectionError):
     """The agent has rejected the token. Unlike an outage, this does not end by itself."""
 
 
+class NotStored(ConnectionError):
+    """The node could not write a change to its disk. A current release has applied the change all the same."""
+
+
 class Registration(NamedTuple):
     """The arguments of `register`."""
 

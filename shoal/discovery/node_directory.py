@@ -10,7 +10,7 @@ import trio
 
 from shoal.api.dns.names import ServiceName
 from shoal.api.facade.lookup import as_in_dns
-from shoal.discovery.directory import Registration, Watch
+from shoal.discovery.directory import NotStored, Registration, Watch
 from shoal.discovery.endpoint import Endpoint, Weighted
 from shoal.embedding.cluster import BaseCluster
 from shoal.embedding.instance import Instance, InstanceWatch, look_up
@@ -74,7 +74,9 @@ class NodeDirectory:
             raise _NodeStopped(str(error)) from error
         except (trio.RunFinishedError, trio.Cancelled):  # the loop has ended, before or during the call
             raise _NodeStopped(STOPPED) from None
-        except (CatalogUnavailable, InvalidRequest, StoreError) as error:
+        except StoreError as error:
+            raise NotStored(str(error)) from error
+        except (CatalogUnavailable, InvalidRequest) as error:
             raise ConnectionError(str(error)) from error
 
 

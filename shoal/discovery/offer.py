@@ -17,7 +17,7 @@ from typing import Any, Self
 
 from shoal.api.facade.definition import read_definition
 from shoal.client.async_client import run_in_thread
-from shoal.discovery.directory import Registration, Source
+from shoal.discovery.directory import NotStored, Registration, Source
 from shoal.discovery.drain import drain_on_terminate, why_handler_is_bypassed
 from shoal.discovery.listener import Listener, find_listeners
 from shoal.discovery.opening import open_directory
@@ -129,7 +129,11 @@ class Offer:
                 return
             address = self._fields.get("address") or self._choose_address(listeners)
             wanted = Registration(self._name, self._port, {**self._fields, "id": service_id, "address": address})
-            self._directory.register(wanted)
+            try:
+                self._directory.register(wanted)
+            except NotStored:  # it is in effect, and needs its renewals
+                registration = wanted
+                raise
             registration = wanted
             # Only a registered service has callers to lose. A test client, which opens no port, never gets here.
             if reason := why_undrained or why_handler_is_bypassed():
@@ -173,6 +177,8 @@ class Offer:
         try:
             action()
             self._problem = ""
+        except NotStored as error:
+            self._report(f"is on a node that cannot write to its disk: {error}")
         except ConnectionError as error:
             self._report(f"cannot be {verb}: {error}")
 

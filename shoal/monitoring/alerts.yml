@@ -406,11 +406,10 @@ groups:
         expr: >
           shoal_state_stored == 0
           or ignoring (alertname) shoal:held_alerts{alertname="ShoalStateNotStored"}
-        for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write to its data directory"
-          runbook: "The disk is probably full or read-only; the log names the error. The node keeps gossiping, but a restart would lose the changes that it could not write."
+          runbook: "The disk is probably full, read-only or hung; the log names the error. The node keeps serving, but a restart would lose the changes that it could not write."
       - alert: ShoalKeyChangeStuck
         expr: >
           shoal_cluster_keys > 1
