@@ -28,6 +28,7 @@ from shoal.api.dns.query import DnsQuery
 from shoal.api.dns.response import rcode_of
 from shoal.api.dns.upstream import NETWORK_ERRORS, RESEND_S, Attempt, Recursor
 from shoal.node.runtime.scheduler import yield_if_busy
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.bounded import back_off
 
@@ -167,7 +168,10 @@ class Lookup:
         except NETWORK_ERRORS as error:
             self._failures[attempt] = None
             await yield_if_busy()
-            _log.warning("the DNS recursor %s failed: %s", address, str(error) or "it closed the connection")
+            if shortage := find_shortage(error):
+                _log.warning("cannot query the DNS recursor %s: %s", address, shortage)
+            else:
+                _log.warning("the DNS recursor %s failed: %s", address, str(error) or "it closed the connection")
             return
         if (rcode := rcode_of(reply)) not in _ERRORS:
             attempt.reply = reply

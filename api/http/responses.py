@@ -1,5 +1,6 @@
 """What a handler returns or raises: complete responses, streams and errors."""
 
+import encodings.unicode_escape  # noqa: F401  # the error to be quoted may be that no file can be opened
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Final
 

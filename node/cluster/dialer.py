@@ -94,7 +94,10 @@ class Caller:
 
     def _could_be_own(self, address: Address) -> bool:
         """Return whether the address would be ours if this node were bound to all interfaces."""
-        return address.port == self._own_address.port and is_own_host(address.host)
+        try:
+            return address.port == self._own_address.port and is_own_host(address.host)
+        except OSError:  # a shortage, which has probably failed the dial too
+            return False
 
     def _on_join_ended(self, ended: JoinEnded) -> None:
         waiting = self._calls.get(ended.stream)

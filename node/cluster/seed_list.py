@@ -6,6 +6,7 @@ request or a stored seed.
 
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -15,6 +16,7 @@ from shoal.node.config.seed_source import SeedCommand, SeedSource, parse_source
 from shoal.node.config.text import unquote
 from shoal.node.process.regular_file import read_start
 from shoal.node.runtime.decoding import EncodingError, decode_text
+from shoal.node.runtime.host import prefer_thread
 from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -38,7 +40,7 @@ async def resolve_source(
     """
     if isinstance(source, Path):
         label = str(source)
-        entries = await trio.to_thread.run_sync(_read_file, source, abandon_on_cancel=True)
+        entries = await prefer_thread(partial(_read_file, source), abandon_on_cancel=True)
     elif isinstance(source, SeedCommand):
         label = f"the output of {source}"
         entries = _split_entries(await run_seed_command(source, FILE_BYTES_MAX), label)

@@ -16,6 +16,9 @@ with the count at the position of the gap.
 
 Waking the thread and waiting for it costs more than the rest of a record. The agent's own handler therefore writes
 directly while its queue is empty, if the output is a pipe or the journal and the kernel can promise not to block.
+
+While no thread can be started, callers write the records themselves, as long as the output is a descriptor that is
+ready. The records of other handlers stay queued.
 """
 
 import atexit
@@ -161,21 +164,34 @@ class _Queue:
             self._waiting.append((copy(record), copy_context()))  # formatters modify the record
             was_idle, self.busy_handler = self.busy_handler is None, handler
             if not self._has_thread:
-                with suppress(RuntimeError):  # the process is at its thread limit: the next record tries again
-                    threading.Thread(target=self._run, name="shoal-log", daemon=True).start()
-                    self._has_thread = True
-            if was_idle:
+                self._start_thread()
+            elif was_idle:
                 self._wakeups.put(True)
                 self._wait_within_budget()
 
     def wait_idle(self, timeout_s: float) -> None:
         """Wait until every record is written, or the timeout."""
         with self._changed:
-            self._changed.wait_for(lambda: self.busy_handler is None, timeout_s)
+            if self.busy_handler is not None and not self._has_thread:
+                self._start_thread()
+            if self._has_thread:
+                self._changed.wait_for(lambda: self.busy_handler is None, timeout_s)
 
     def close(self) -> None:
         """End the thread. Takes no lock, because the garbage collector calls it."""
         self._wakeups.put(False)
+
+    def _start_thread(self) -> None:
+        """Hand the waiting records to a new thread, or else write those that the output is ready for."""
+        try:
+            threading.Thread(target=self._run, name="shoal-log", daemon=True).start()
+        except RuntimeError:  # the process is at its thread limit: the next record tries again
+            while self.busy_handler is not None and (not self._waiting or _is_ready(self.busy_handler)):
+                self._write_batch(count_max=1)
+        else:
+            self._has_thread = True
+            self._wakeups.put(True)
+            self._wait_within_budget()
 
     def _wait_within_budget(self) -> None:
         now = time.monotonic()
@@ -195,16 +211,18 @@ class _Queue:
             while self._write_batch():
                 pass
 
-    def _write_batch(self) -> bool:
+    def _write_batch(self, count_max: int = RECORDS_MAX) -> bool:
         """Write the waiting records, then report those dropped after them; return False if none were waiting."""
         with self._changed:
             handler = self.busy_handler
-            batch = self._waiting
+            batch = self._waiting[:count_max]
             if handler is None or not batch:
                 self.busy_handler = None
                 self._changed.notify_all()
                 return False
-            gap_count, self._waiting, self._unreported_count = self._unreported_count, [], 0
+            del self._waiting[:count_max]
+            gap_count = 0 if self._waiting else self._unreported_count
+            self._unreported_count -= gap_count
         failed_count = _write(handler, batch)
         if gap_count:
             level = max(logging.WARNING, handler.level)
@@ -339,14 +357,23 @@ def _is_pipe(handler: logging.Handler) -> bool:
     return False
 
 
-def _wait_writable(descriptor: int) -> None:
+def _is_ready(handler: logging.Handler) -> bool:
+    """Return whether a handler writes to a descriptor that has room for a record of ordinary size."""
+    descriptor = _descriptor_of(handler)
+    return descriptor is not None and _wait_writable(descriptor, timeout_s=0)
+
+
+def _wait_writable(descriptor: int, timeout_s: float | None = None) -> bool:
+    """Return whether a write would succeed or fail without waiting."""
     if sys.platform == "linux" and hasattr(select, "poll"):
         poll = select.poll()
         poll.register(descriptor, select.POLLOUT)
-        poll.poll()
+        with suppress(OSError):  # the limit of open files is zero
+            return bool(poll.poll(None if timeout_s is None else 1000 * timeout_s))
     else:  # poll() on macOS does not support terminals
         with suppress(OSError, ValueError):  # the descriptor is closed, or too high for select()
-            select.select([], [descriptor], [])
+            return bool(select.select([], [descriptor], [], timeout_s)[1])
+    return False
 
 
 _queues: Final = _Queues()

@@ -27,7 +27,11 @@ class ProcessTree:
 
     def kill(self, pid: int) -> None:
         """Kill a group's leader, which must not have been reaped, and all of its descendants. Blocks."""
-        import psutil  # most agents never need it
+        try:
+            import psutil  # most agents never need it
+        except (ImportError, OSError):  # no file descriptor is free
+            kill_group(pid)
+            return
 
         # The descendants come first, because the death of a parent cuts the link to its children.
         with suppress(psutil.Error, OSError):

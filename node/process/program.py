@@ -3,13 +3,17 @@
 import os
 import select
 import subprocess
+import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple, cast
+from functools import partial
+from typing import Any, NamedTuple, cast
 
 import trio
 
 from shoal.node.process.process_tree import ProcessTree, kill_group
+from shoal.node.runtime.host import prefer_thread
+from shoal.node.runtime.shortage import NoThread
 
 NICENESS = 10
 """A machine that is busy with checks or a cloud's CLI must not look failed to other members."""
@@ -17,6 +21,8 @@ GRACE_S = 1.0
 """How long to keep reading after the program exits, if one of its children holds a pipe open."""
 REAP_MAX_S = 5.0
 """How long a killed program may take to exit."""
+POLL_S = 0.02
+"""How often to ask whether a program has exited, if the kernel cannot report it."""
 
 Reader = Callable[[trio.abc.ReceiveStream], Awaitable[None]]
 
@@ -54,13 +60,12 @@ async def run_program(
         OSError: it could not be started.
         ValueError: an argument or a variable contains a NUL.
     """
-    process = await trio.lowlevel.open_process(
-        list(args),
+    process = await _start(
+        args,
         stdin=subprocess.PIPE if stdin else subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE if read_errors else subprocess.STDOUT,
         env=environ,
-        start_new_session=True,
     )
     timeout = trio.move_on_after(timeout_s)
     try:
@@ -74,13 +79,13 @@ async def run_program(
                         nursery.start_soon(read, stream)
                 if process.stdin is not None:
                     nursery.start_soon(_write, process.stdin, stdin)
-                await process.wait()
+                await _wait(process)
                 nursery.cancel_scope.deadline = trio.current_time() + GRACE_S
         return process.returncode
     finally:
         if process.returncode is None:  # its process and group IDs cannot have been reused yet
             if policy.survives_cancel and not timeout.cancelled_caught:
-                trio.lowlevel.spawn_system_task(process.wait)
+                trio.lowlevel.spawn_system_task(_wait, process)
             else:
                 with trio.CancelScope(shield=True):
                     await _kill(process, None if policy.spares_detached else killed or ProcessTree())
@@ -91,17 +96,34 @@ async def run_program(
                 await pipe.aclose()
 
 
+async def _start(args: Sequence[str], **options: Any) -> trio.Process:
+    """Start a program in a new session. Raises `NoThread` at the limit of tasks, and other errors as `Popen` does."""
+    try:
+        return await trio.lowlevel.open_process(list(args), start_new_session=True, **options)
+    except (RuntimeError, BlockingIOError):  # from the thread in which Trio forks, and from the fork
+        raise NoThread from None
+
+
+async def _wait(process: trio.Process) -> None:
+    """Wait for a program to exit, without a thread.
+
+    Trio has no pidfd on an old kernel, or if no descriptor was free. It would then start a thread in a system task,
+    where a failure ends the whole event loop.
+    """
+    if sys.platform == "linux" and getattr(process, "_pidfd", None) is None:
+        while process.poll() is None:  # noqa: ASYNC110
+            await trio.sleep(POLL_S)
+    await process.wait()
+
+
 async def _kill(process: trio.Process, tree: ProcessTree | None) -> None:
     if tree is None:
         kill_group(process.pid)
     else:
         # Finding the descendants reads the whole process table. The limiter keeps that from waiting for Trio's pool.
-        try:
-            await trio.to_thread.run_sync(tree.kill, process.pid, limiter=trio.CapacityLimiter(1))
-        except RuntimeError:  # no thread can be started, perhaps because of this very program
-            tree.kill(process.pid)
+        await prefer_thread(partial(tree.kill, process.pid), trio.CapacityLimiter(1))
     with trio.move_on_after(REAP_MAX_S):
-        await process.wait()
+        await _wait(process)
 
 
 async def _discard_output(pipe: int) -> None:
@@ -113,7 +135,7 @@ async def _discard_output(pipe: int) -> None:
     os.set_blocking(pipe, True)
     with suppress(OSError):  # out of processes or descriptors
         command = ["/bin/sh", "-c", "exec 3<&0 >/dev/null 2>&1; command -p cat <&3 &"]
-        await trio.run_process(command, stdin=pipe, check=False, cwd="/", env={}, start_new_session=True)
+        await _wait(await _start(command, stdin=pipe, cwd="/", env={}))
 
 
 async def _write(pipe: trio.abc.SendStream, data: bytes) -> None:

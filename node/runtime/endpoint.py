@@ -18,9 +18,12 @@ from typing import Self
 
 import trio
 
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.sockets import bind_socket, bound_address, describe_bind_error, is_dual_stack
 from shoal.protocol.address import Address, canonical_host, each_address, is_loopback
 
+ACCEPT_PAUSE_S = 0.1
+"""The pause after `accept` fails for lack of files or memory, as in `trio.serve_listeners`."""
 RESCAN_S = 5.0
 """How soon an address that the machine gains is served, or a failed bind is retried."""
 ADDED_MAX = 64
@@ -52,6 +55,18 @@ def receives(bound: socket, host: str) -> bool:
     return covers(host_of(bound), host, ipv6_only=bool(ipv6_only))
 
 
+async def accept_stream(listener: trio.SocketListener, log: logging.Logger) -> trio.SocketStream:
+    """Accept a connection, and wait out any lack of file descriptors. Trio would log ten tracebacks a second."""
+    while True:
+        try:
+            return await listener.accept()
+        except OSError as error:
+            if find_shortage(error) is None:
+                raise
+            log.warning("cannot accept a stream: %s", error.strerror)
+        await trio.sleep(ACCEPT_PAUSE_S)
+
+
 class _BorrowedListener(trio.abc.Listener[trio.SocketStream]):
     """A listener that leaves its socket open, so that its reader can be restarted."""
 
@@ -59,7 +74,7 @@ class _BorrowedListener(trio.abc.Listener[trio.SocketStream]):
         self._listener = trio.SocketListener(trio.socket.from_stdlib_socket(listening))
 
     async def accept(self) -> trio.SocketStream:
-        return await self._listener.accept()
+        return await accept_stream(self._listener, _log)
 
     async def aclose(self) -> None:
         pass

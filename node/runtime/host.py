@@ -9,20 +9,26 @@ A node uses the host that is current when it starts, because its tasks inherit t
 The default is the real machine. The whole-node simulation gives each node a virtual one, so use this module instead of
 `time.time`, `os.urandom`, `trio.to_thread` and `socket.socket` in code that it runs. Listeners for clients, name
 resolution and mDNS always use the real machine. Monotonic time is Trio's clock.
+
+A process at its limit of tasks cannot start a thread. Work that is normally brief, such as a write to the data
+directory, then runs on the event loop (`run_in_thread`). Work that waits for another machine fails (`require_thread`).
 """
 
 from __future__ import annotations
 
+import logging
 import os
 import socket
 import time
 from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from functools import cached_property
 from pathlib import Path
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
+
+from shoal.node.runtime.shortage import NO_THREADS, NoThread
 
 if TYPE_CHECKING:
     import trio  # imported on use: commands read the clock too, and start faster without Trio
@@ -32,6 +38,8 @@ Ts = TypeVarTuple("Ts")
 
 _UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Both include the time that the machine was suspended, the first on Linux and the second on macOS."""
+
+_log = logging.getLogger("shoal.node")
 
 
 class Host:
@@ -69,9 +77,7 @@ class Host:
 
     async def run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
         """Run blocking work in a worker thread. Once it has begun, it cannot be canceled."""
-        import trio
-
-        return await trio.to_thread.run_sync(work, limiter=limiter)
+        return await prefer_thread(work, limiter)
 
     def open_socket(self, family: socket.AddressFamily, kind: socket.SocketKind) -> socket.socket:
         """Create a socket."""
@@ -121,5 +127,45 @@ def new_rng() -> Random:
 
 
 async def run_in_thread(work: Callable[[*Ts], T], *arguments: *Ts, limiter: trio.CapacityLimiter | None = None) -> T:
-    """Like `trio.to_thread.run_sync`, on the current host."""
+    """Like `trio.to_thread.run_sync`, on the current host. Without a thread, the event loop does the work."""
     return await current_host().run_in_thread(lambda: work(*arguments), limiter)
+
+
+async def prefer_thread(
+    work: Callable[[], T], limiter: trio.CapacityLimiter | None = None, *, abandon_on_cancel: bool = False
+) -> T:
+    """Run work in a thread of the real machine, or on the event loop if none can be started."""
+    import trio
+
+    try:
+        return await require_thread(work, limiter, abandon_on_cancel=abandon_on_cancel)
+    except NoThread:
+        _log.warning("%s: until it can, a slow disk delays everything else", NO_THREADS)
+    async with limiter or nullcontext():  # other work with this limiter may have obtained a thread by now
+        await trio.lowlevel.checkpoint()
+        return work()
+
+
+async def require_thread(
+    work: Callable[[], T], limiter: trio.CapacityLimiter | None = None, *, abandon_on_cancel: bool = False
+) -> T:
+    """Run work in a thread of the real machine.
+
+    Raises:
+        NoThread: no thread can be started, and the work has not begun.
+    """
+    import trio
+
+    has_begun = False
+
+    def begin() -> T:
+        nonlocal has_begun
+        has_begun = True
+        return work()
+
+    try:
+        return await trio.to_thread.run_sync(begin, limiter=limiter, abandon_on_cancel=abandon_on_cancel)
+    except RuntimeError:
+        if has_begun:
+            raise
+        raise NoThread from None

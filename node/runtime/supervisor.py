@@ -11,6 +11,8 @@ the same input, so a bug that ended one node would end the whole cluster. Their 
     contain     a block, such as one request; the code after it still runs
     supervise   a long-running task, which is restarted with backoff
 
+A lack of threads or file descriptors is contained in the same way, but it is no bug, and only logs a warning.
+
 Nothing else in a node should catch `Exception`.
 """
 
@@ -25,6 +27,7 @@ import msgspec
 import trio
 
 from shoal.node.runtime.host import wall_time
+from shoal.node.runtime.shortage import find_shortage
 from shoal.protocol.error import lone_error
 
 T = TypeVar("T")
@@ -132,6 +135,9 @@ class Supervisor:
         if self.end_if_in_core(error):
             return
         part = _name_part(module)
+        if shortage := find_shortage(error):
+            _log.warning("%s has failed: %s", part, shortage)
+            return
         earlier = self.errors.get(part)
         count = 1 if earlier is None else earlier.count + 1
         self.errors[part] = PartErrors(count, type(error).__name__, wall_time())

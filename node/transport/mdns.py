@@ -19,6 +19,7 @@ import time
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 import psutil
 import trio
@@ -33,6 +34,7 @@ from zeroconf import (  # type: ignore[attr-defined]  # the DNS classes are expo
     Zeroconf,
 )
 
+from shoal.node.runtime.host import prefer_thread, require_thread
 from shoal.protocol.address import Address, pack_host, parse_address
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.error import MalformedMessage
@@ -193,19 +195,19 @@ async def open_mdns(
     """
     token = trio.lowlevel.current_trio_token()
     heard = Announcements(name, address, lambda: token.run_sync_soon(on_change, idempotent=True))
-    zeroconf = await trio.to_thread.run_sync(_start, host)
+    zeroconf = await require_thread(partial(_start, host))  # Zeroconf needs a thread of its own anyway
     try:
         zeroconf.add_listener(heard, None)
         yield Mdns(zeroconf, name, instance, address, heard)
     finally:
         with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(zeroconf.close)
+            await prefer_thread(zeroconf.close)
 
 
 def _start(host: str) -> Zeroconf:
     try:
         zeroconf = Zeroconf([host], use_asyncio=False)
-    except RuntimeError as error:  # no interface has this IPv6 address
+    except RuntimeError as error:  # no interface has this IPv6 address, or no thread can be started
         raise OSError(str(error)) from None
     if not zeroconf.engine.senders:
         zeroconf.close()

@@ -8,18 +8,19 @@ almost no connections, so nothing notices that TCP is blocked.
     answered   failed       UDP_ONLY
     lost       failed       UNREACHABLE
     lost       accepted     none: `DatagramCheck` tells blocked UDP from a paused process
+    either     no socket    none: this node has run out of file descriptors
 
 Each check replaces all results, so a fault disappears as soon as it is repaired.
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 from enum import StrEnum
 from math import inf
 from typing import Final
 
 import trio
 
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.transport import tcp
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
@@ -103,27 +104,40 @@ class PathCheck:
             return
 
         ping = driver.ping(id, timeout_s, times=ATTEMPTS)
-        is_accepted = False
+        is_accepted: bool | None = False
         with trio.move_on_after(timeout_s):
             is_accepted = await _can_connect(address, timeout_s)
             await ping.wait()
+        if is_accepted is None:
+            return
         if ping.is_acked:
             results[id] = Reach.OK if is_accepted else Reach.UDP_ONLY
         elif not is_accepted:
             results[id] = Reach.UNREACHABLE
 
 
-async def _can_connect(address: Address, timeout_s: float) -> bool:
-    """Return whether one of several staggered connections is accepted. It is closed without a handshake."""
+async def _can_connect(address: Address, timeout_s: float) -> bool | None:
+    """Return whether one of several staggered connections is accepted. It is closed without a handshake.
+
+    None means that a shortage on this machine has prevented the test.
+    """
+    is_accepted: bool | None = False
 
     async def attempt() -> None:
-        with suppress(OSError):
+        nonlocal is_accepted
+        try:
             stream = await tcp.connect(address, timeout_s)
-            nursery.cancel_scope.cancel()
-            await trio.aclose_forcefully(stream)
+        except OSError as error:
+            if find_shortage(error) and not is_accepted:
+                is_accepted = None
+                nursery.cancel_scope.cancel()
+            return
+        is_accepted = True
+        nursery.cancel_scope.cancel()
+        await trio.aclose_forcefully(stream)
 
     async with trio.open_nursery() as nursery:
         for _ in range(ATTEMPTS):
             nursery.start_soon(attempt)
             await trio.sleep(timeout_s / ATTEMPTS)
-    return nursery.cancel_scope.cancel_called
+    return is_accepted

@@ -1,14 +1,18 @@
 """Name resolution, and the choice of this machine's addresses to bind and advertise."""
 
+import errno
+import os
 import socket
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address, ip_network
+from typing import Any
 
 import trio
 
-from shoal.node.runtime.host import current_host
+from shoal.node.runtime.host import current_host, require_thread
+from shoal.node.runtime.shortage import NoThread, find_shortage, require_descriptor
 from shoal.node.runtime.sockets import family_of, is_dual_stack, needs_zone, socket_address
 from shoal.node.runtime.stable_address import prefer_stable_source
 from shoal.protocol.address import Address, canonical_host, each_address, is_loopback, split_host_port
@@ -81,8 +85,9 @@ def local_listener(address: Address | None) -> Address | None:
     addresses = each_address(address)
     on_loopback = [one for one in addresses if is_loopback(one.host) or is_wildcard(one)]
     chosen = next(iter(on_loopback or addresses), None)
-    if chosen is not None and is_dual_stack(chosen) and not is_own_host("::1"):  # `::` can be bound even then
-        return Address("0.0.0.0", chosen.port)
+    with suppress(OSError):  # without a descriptor to spare, assume that the machine has ::1
+        if chosen is not None and is_dual_stack(chosen) and not is_own_host("::1"):  # `::` can be bound even then
+            return Address("0.0.0.0", chosen.port)
     return chosen
 
 
@@ -141,6 +146,9 @@ def source_host(destination: str) -> str | None:
 
     A UDP socket is connected, which asks the kernel for a route and sends nothing. A stable IPv6 address is preferred
     to a temporary one.
+
+    Raises:
+        OSError: a shortage, as of file descriptors, leaves the question open.
     """
     family = family_of(destination)
     try:
@@ -149,20 +157,44 @@ def source_host(destination: str) -> str | None:
                 prefer_stable_source(probe)
             probe.connect((destination, _ROUTE_PROBE_PORT))
             host: str = probe.getsockname()[0]
-    except OSError:
+    except OSError as error:
+        if find_shortage(error):
+            raise
         return None
     ip = ip_address(host)
     return None if ip.is_unspecified or needs_zone(ip) else host
 
 
 def is_own_host(host: str) -> bool:
-    """Return whether an IP address is one of this machine's."""
+    """Return whether an IP address is one of this machine's. Raises OSError as `source_host` does."""
     try:
         with current_host().open_socket(family_of(host), socket.SOCK_DGRAM) as probe:
             probe.bind(socket_address(Address(host, 0)))
-    except OSError:
-        return False
+    except OSError as error:
+        if find_shortage(error):
+            raise
+        return error.errno == errno.EADDRINUSE  # the address was accepted, but no ephemeral port is free
     return True
+
+
+async def look_up(host: str | bytes | None, port: int, limiter: trio.CapacityLimiter, **options: int) -> list[Any]:
+    """Call `socket.getaddrinfo` in a thread, which is abandoned if the caller is canceled.
+
+    Raises:
+        NoThread: no thread can be started. On the event loop, a silent name server would stall the whole node.
+        OSError: the lookup failed. It is not a `gaierror` if this process has run out of file descriptors.
+    """
+    try:
+        ask = partial(socket.getaddrinfo, host, port, **options)
+        return await require_thread(ask, limiter, abandon_on_cancel=True)
+    except socket.gaierror:
+        require_descriptor()
+        raise
+    except NoThread:
+        if host is None or os.fsdecode(host).lower().removesuffix(".") != "localhost":
+            raise
+    # RFC 6761 reserves the name for the loopback addresses. Without a name, the resolver returns those at once.
+    return socket.getaddrinfo(None, port, **options)
 
 
 class NoSuchName(InvalidRequest):
@@ -193,12 +225,11 @@ class Resolver:
         shown = truncate(host, HOST_SHOWN_MAX)
         if len(host) > HOST_LENGTH_MAX:
             raise InvalidRequest(f"the name {shown!r} cannot be resolved: not a host name")
-        ask = partial(socket.getaddrinfo, host, port, type=socket.SOCK_DGRAM)
         try:
-            found = await trio.to_thread.run_sync(ask, abandon_on_cancel=True, limiter=self._threads)
+            found = await look_up(host, port, self._threads, type=socket.SOCK_DGRAM)
         except (OSError, UnicodeError) as error:
             reason = error.strerror if isinstance(error, OSError) and error.strerror else "not a host name"
-            sentence = f"the name {shown!r} cannot be resolved: {reason}"
+            sentence = f"the name {shown!r} cannot be resolved: {find_shortage(error) or reason}"
             if isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME:
                 raise NoSuchName(sentence) from None
             raise InvalidRequest(sentence) from None

@@ -14,8 +14,10 @@ from collections.abc import Awaitable, Callable, Mapping
 import trio
 
 from shoal.node.process.inherited import close_in_children
+from shoal.node.runtime.endpoint import accept_stream
 from shoal.node.runtime.host import current_host, random_bytes
 from shoal.node.runtime.keepalive import enable_keepalive
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.sockets import family_of
 from shoal.node.transport.address_conflict import AddressConflict
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
@@ -128,14 +130,7 @@ class StreamServer:
 
     async def _accept_forever(self, listener: trio.SocketListener, nursery: trio.Nursery) -> None:
         while True:
-            try:
-                stream = await listener.accept()
-            except OSError as error:
-                if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
-                    _log.warning("cannot accept a stream: %s", error.strerror)
-                    await trio.sleep(0.1)  # until some are closed; trio.serve_listeners waits as long
-                    continue
-                raise
+            stream = await accept_stream(listener, _log)
             close_in_children(stream.socket)
             nursery.start_soon(self._accept, stream)
 
@@ -348,4 +343,4 @@ async def connect(address: Address, timeout_s: float) -> trio.SocketStream:
 def _reason(error: OSError) -> str:
     if error.errno == errno.ECONNREFUSED:
         return "connection refused: nothing is listening on that port"
-    return (error.strerror or str(error)).lower()
+    return find_shortage(error) or (error.strerror or str(error)).lower()

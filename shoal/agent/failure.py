@@ -13,6 +13,7 @@ from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.parse import ConfigError
 from shoal.node.process.crash import describe_crash, log_crash
 from shoal.node.process.lifetime import STOPPED, Lifetime, NodeEnded
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest, first_error, lone_error
 
@@ -34,6 +35,9 @@ def report_failure(errors: ExceptionGroup[Exception], lifetime: Lifetime | None)
     if lifetime is not None and lifetime.crash is not None:
         return str(lifetime.error), EXIT_FAILED
     _, bugs = errors.split(KNOWN_FAILURES)
+    if bugs is not None and (shortage := find_shortage(bugs)):
+        _log.error("%s", shortage)
+        return shortage, EXIT_FAILED
     if bugs is not None:
         log_crash(lone_error(bugs))
         return f"the node has crashed: {describe_crash(bugs)}", EXIT_FAILED

@@ -24,6 +24,7 @@ from shoal.api.http.pipeline import RequestCounter
 from shoal.api.http.server import WAITING_CONNECTIONS_MAX, App, ListenConfig, check_exposure, serve
 from shoal.node.config.config import DEFAULT_DOMAINS, Config
 from shoal.node.config.seed_source import parse_source
+from shoal.node.runtime.host import run_in_thread
 from shoal.protocol.address import Address, each_address, is_loopback, join_addresses, split_host_port
 from shoal.protocol.error import InvalidRequest
 
@@ -94,7 +95,7 @@ async def start_http(
 ) -> Listening:
     """Import the apps in a worker thread, then open the listeners. Raises `InvalidRequest` if either step fails."""
     # Cancellation waits for the thread, so the program never exits or forks in mid-import.
-    await trio.to_thread.run_sync(_import_apps, config)
+    await run_in_thread(_import_apps, config)
     return await open_listeners(nursery, facade, config, shutdown, connections_max)
 
 

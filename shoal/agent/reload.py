@@ -14,6 +14,7 @@ from shoal.node.config.schema import Kind, Setting, show_value
 from shoal.node.node import Node
 from shoal.node.process import log
 from shoal.node.process.systemd import Notifier
+from shoal.node.runtime.host import run_in_thread
 from shoal.node.services.checks.certificates import load_check_tls
 from shoal.node.storage.error import StoreError
 from shoal.node.tls.authority import read_ca_certificate
@@ -52,11 +53,11 @@ class Reloader:
         async with self._lock:
             self._notifier.reloading()
             try:
-                fresh = await trio.to_thread.run_sync(self._load)
-                has_new_ca = await trio.to_thread.run_sync(self._has_new_ca, fresh)
+                fresh = await run_in_thread(self._load)
+                has_new_ca = await run_in_thread(self._has_new_ca, fresh)
                 authority = None if has_new_ca else self._node.authority  # a new CA's key waits for the restart too
-                key = await trio.to_thread.run_sync(find_key_change, authority, fresh)
-                check_tls = await trio.to_thread.run_sync(load_check_tls, fresh)
+                key = await run_in_thread(find_key_change, authority, fresh)
+                check_tls = await run_in_thread(load_check_tls, fresh)
                 with trio.CancelScope(shield=True):
                     changes = await self._apply(fresh, key, check_tls)
             except (InvalidRequest, StoreError) as error:

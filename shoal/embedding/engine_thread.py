@@ -26,6 +26,8 @@ from shoal.protocol.wire.statement import NAME_LENGTH_MAX
 
 STOP_LONGEST_S = 3.0
 """How long an exiting program waits for the thread. A signal handler may have interrupted a holder of its locks."""
+STOP_POLL_S = 0.01
+"""How often asyncio asks whether the node has stopped, if it cannot wait in a thread."""
 SUFFIX_SIZE = 3
 """Random bytes in a name. Among 100 workers, a collision happens once in 3,000 starts and only changes a shown name."""
 
@@ -87,7 +89,12 @@ class EngineThread(Bridge):
     async def stop_from_asyncio(self) -> None:
         import asyncio  # threaded programs do not pay for the import
 
-        await asyncio.to_thread(self.stop)
+        try:
+            await asyncio.to_thread(self.stop)
+        except RuntimeError:  # no thread can be started to wait in
+            self.stop(timeout_s=0)
+            while self._thread is not None and self._thread.is_alive():  # noqa: ASYNC110
+                await asyncio.sleep(STOP_POLL_S)
         self.stop()  # returns at once; only the main thread can remove the handler of SIGTERM
 
     def _is_in_node(self) -> bool:

@@ -189,7 +189,8 @@ def _terminate(number: int, _: FrameType | None) -> None:
         for begin in leaves:
             begin()
         # This handler has probably interrupted the loop that has to run them, and the program may be blocking it.
-        threading.Thread(target=_die_after, args=(leaves.values(),), name="shoal SIGTERM").start()
+        with suppress(RuntimeError):  # no thread can be started: the end of the leave still ends the process
+            threading.Thread(target=_die_after, args=(leaves.values(),), name="shoal SIGTERM").start()
 
 
 def _die_after(leaves: Iterable[threading.Event]) -> NoReturn:

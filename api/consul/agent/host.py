@@ -13,16 +13,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
-import trio
-
 from shoal.api.consul.answers import ConsulHost
 from shoal.api.consul.handlers import json_response
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import Request
-from shoal.api.http.responses import Response
+from shoal.api.http.responses import Problem, Response
 from shoal.api.openapi.parameters import PRETTY
+from shoal.node.runtime.host import require_thread
+from shoal.node.runtime.shortage import NO_THREADS, NoThread
 
 READ_SIZE_MAX: Final = 1 << 20
 """Bytes read from one file. /proc/cpuinfo has 1.5 kB per processor."""
@@ -75,7 +75,11 @@ class HostRoutes(Handlers):
     @operation(Scope.AGENT_READ, PRETTY, answer=ConsulHost)
     async def show(self, request: Request) -> Response:
         """Show information about the host."""
-        return json_response(request, await trio.to_thread.run_sync(read_host))
+        try:
+            host = await require_thread(read_host)  # a network file system may hang
+        except NoThread:
+            raise Problem(500, "INTERNAL", NO_THREADS) from None
+        return json_response(request, host)
 
 
 def read_host() -> ConsulHost:

@@ -20,6 +20,7 @@ import trio
 
 from shoal.node.process.log import log_event
 from shoal.node.runtime.host import current_host
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.node.services.checks.alias import Aliases
 from shoal.node.services.checks.result import CheckResult, critical
@@ -55,8 +56,13 @@ async def perform(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -> C
             return critical("failed by the simulation")
         return CheckResult(CheckStatus.PASSING, "not run, because this machine is simulated")
     kind = definition.kind.value
-    check: Callable[..., Awaitable[CheckResult]] = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
-    return await (check(definition) if definition.runs_programs else check(definition, tls))
+    try:
+        check: Callable[..., Awaitable[CheckResult]] = getattr(import_module(f"{__package__}.{kind}"), f"check_{kind}")
+        return await (check(definition) if definition.runs_programs else check(definition, tls))
+    except (OSError, ImportError) as error:
+        if shortage := find_shortage(error):
+            return critical(f"the check could not be run: {shortage}")
+        raise
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ from typing import Final
 import trio
 
 from shoal.node.process.inherited import close_in_children
+from shoal.node.runtime.host import run_in_thread
+from shoal.node.runtime.shortage import NoThread, find_shortage
 from shoal.node.transport.http.lookups import isolated_lookups
 from shoal.protocol.address import PORT_MAX, format_host_port
 from shoal.protocol.error import first_error
@@ -53,7 +55,7 @@ async def dial(address: str) -> trio.SocketStream:
         try:
             with isolated_lookups():
                 stream = await trio.open_tcp_stream(tried, port)
-        except socket.gaierror as error:
+        except (socket.gaierror, NoThread) as error:
             reason = f"dial tcp: lookup {host}: {reason_of(error)}"
         except UnicodeError:
             reason = f"dial tcp: lookup {host}: no such host"
@@ -66,8 +68,10 @@ async def dial(address: str) -> trio.SocketStream:
 
 
 def reason_of(error: BaseException) -> str:
-    """Return a short, lowercase reason for a connection error, as Go would print it."""
+    """Return a short, lowercase reason for a connection error, as Go would print it. A shortage is named as such."""
     error = first_error(error)  # a group if every address of the name failed
+    if shortage := find_shortage(error):
+        return shortage
     cause = error.__cause__
     if isinstance(error, OSError) and error.errno is None and cause is not None:
         return reason_of(cause)
@@ -125,7 +129,7 @@ async def _find_service(name: str) -> int:
     if port is not None:
         return port
     try:
-        return await trio.to_thread.run_sync(socket.getservbyname, name.lower(), "tcp")
+        return await run_in_thread(socket.getservbyname, name.lower(), "tcp")
     except (OSError, ValueError):  # ValueError: characters that no service name has
         raise ValueError(f"address tcp/{name}: unknown port") from None
 

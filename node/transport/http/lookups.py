@@ -22,6 +22,8 @@ from typing import Any, Final
 
 import trio
 
+from shoal.node.transport.resolver import look_up
+
 LOOKUPS_MAX: Final = 512
 """Names that may be waiting for a name server at once, each in a thread. A lookup of one more fails."""
 OVERDUE_S: Final = 0.5
@@ -115,10 +117,9 @@ class _Resolver(trio.abc.HostnameResolver):
         return lookup
 
     async def _run(self, key: _Key, lookup: _Lookup) -> None:
-        host, *options = key
-        ask = partial(socket.getaddrinfo, host, 0, *options)
+        host, family, kind, proto, flags = key
         try:
-            lookup.found = await trio.to_thread.run_sync(ask, abandon_on_cancel=True, limiter=self._threads)
+            lookup.found = await look_up(host, 0, self._threads, family=family, type=kind, proto=proto, flags=flags)
         except Exception as error:  # the callers raise it; in a system task it would end the run
             lookup.error = error
         self._pending[key].remove(lookup)

@@ -10,6 +10,7 @@ import trio
 
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.runtime.scheduler import ScheduledStream, yield_if_busy
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.sockets import tls_context
 from shoal.node.transport.http.dial import NAME_LENGTH_MAX, encode_host
 
@@ -91,6 +92,7 @@ def _open(tcp: trio.abc.Stream, context: ssl.SSLContext, name: str) -> trio.SSLS
 def _make_context(verify: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:
     if verify:
         context = tls_context()
+        _confirm_authorities(context)
         # As in Go, a chain may end at any trusted certificate. By default, OpenSSL requires a self-signed root.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     else:
@@ -100,3 +102,18 @@ def _make_context(verify: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:
     if protocols:
         context.set_alpn_protocols(protocols)
     return context
+
+
+def _confirm_authorities(context: ssl.SSLContext) -> None:
+    """Raise OSError if a shortage has kept the system's CAs from being loaded.
+
+    OpenSSL ignores a file that it cannot open. The context would be cached, and reject every server until a restart.
+    """
+    file = ssl.get_default_verify_paths().cafile
+    if file is None or context.cert_store_stats()["x509"]:
+        return
+    try:
+        context.load_verify_locations(file)
+    except OSError as error:
+        if find_shortage(error):
+            raise

@@ -26,6 +26,7 @@ from shoal.api.facade.serf_events import MemberEvent, MemberFeed
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.events.event import CATALOG, USER, CheckChange, Event, EventKind, EventsLost, ServiceChange, UserEvent
 from shoal.node.messaging.responding import Responder
+from shoal.node.runtime.host import run_in_thread
 from shoal.protocol.ulid import MemberId, parse_ulid
 
 if TYPE_CHECKING:
@@ -178,7 +179,7 @@ class Dispatcher:
         """Restore the scripts' saved user events, and save the queued ones when canceled, even by a failed start."""
         data_dir = self._facade.config.data_dir
         with self._supervisor.contain(__name__):  # the scripts must not wait for a backlog that cannot be read
-            self._restore(await trio.to_thread.run_sync(pop_backlog, data_dir))
+            self._restore(await run_in_thread(pop_backlog, data_dir))
         self._is_restored.set()
         try:
             await trio.sleep_forever()
@@ -186,7 +187,7 @@ class Dispatcher:
             self._read_bus()
             if backlog := {name: kept for name, one in self._scripts().items() if (kept := one.close(keep="user"))}:
                 with trio.CancelScope(shield=True):
-                    await trio.to_thread.run_sync(save_backlog, data_dir, backlog)
+                    await run_in_thread(save_backlog, data_dir, backlog)
             raise
 
     def _restore(self, backlog: Mapping[str, list[HandlerEvent]]) -> None:

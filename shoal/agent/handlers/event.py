@@ -59,3 +59,5 @@ class Trial(msgspec.Struct, frozen=True):
     summary: str
     """For example "exit code 0" or "HTTP 503"."""
     output: bytes = b""
+    is_shortage: bool = False
+    """Whether a script did not start because the agent lacked a process or a file descriptor."""

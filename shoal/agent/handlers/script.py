@@ -23,6 +23,7 @@ from shoal.node.config.handlers import HandlerSpec
 from shoal.node.config.selector import SERF_MEMBER_KINDS
 from shoal.node.messaging.responding import PendingQuery
 from shoal.node.process.program import Policy, run_program
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.services.checks.result import Tail
 from shoal.node.services.checks.script import read_tail
 from shoal.node.transport.http.dial import reason_of
@@ -31,6 +32,8 @@ from shoal.protocol.error import InvalidRequest
 OUTPUT_SIZE_MAX = 65_536
 """The largest response to a query. Of longer output, the end is kept."""
 LOGGED_SIZE_MAX = 512
+RETRY_S = 1.0
+"""The pause after a script could not start for lack of a process or a file descriptor."""
 TRIAL = Policy(is_nice=False, keeps_output_open=True, spares_detached=True)
 IN_AGENT = TRIAL._replace(survives_cancel=True)
 """As in Serf. Killing a script at a stop would leave its event half handled, and running it again would repeat it."""
@@ -54,7 +57,7 @@ async def run_script(
             policy,
         )
     except (OSError, ValueError) as error:  # ValueError: a NUL in the command
-        return Trial(False, f"could not start: {reason_of(error)}")
+        return Trial(False, f"could not start: {reason_of(error)}", is_shortage=find_shortage(error) is not None)
     if code is None:
         return Trial(False, f"timed out after {spec.timeout_s:g} s and was killed", tail.raw())
     if code == 0 and event.kind == "query" and tail.size > OUTPUT_SIZE_MAX:
@@ -117,12 +120,17 @@ class ScriptSink:
                 await self._changed.park()
                 continue
             run = self._queue.popleft()
+            is_finished = True
             try:
                 with self._facade.supervisor.contain(__name__):
-                    await self._handle(run.event)
+                    is_finished = await self._handle(run.event)
             except trio.Cancelled:
                 _log.warning("handler %s is still running; the agent exits without waiting for it", self.spec.name)
                 raise
+            if not is_finished:
+                self._queue.appendleft(run)
+                await trio.sleep(RETRY_S)
+                continue
             self._order.remove(run)
             self.stats.queued -= 1
             self._changed.unpark_all()
@@ -155,11 +163,17 @@ class ScriptSink:
         self._changed.unpark_all()
         return kept
 
-    async def _handle(self, event: HandlerEvent) -> None:
+    async def _handle(self, event: HandlerEvent) -> bool:
+        """Run the script for an event. Return False if it could not start, and should be tried again."""
         local = self._facade.members.local()
         origin = Origin(local.name, local.id, serf_tags(local))
         trial = await run_script(self.spec, event, origin, agent_environment(self._facade.config), IN_AGENT)
         subject = f"{event.kind}:{event.name}" if event.name else event.kind
+        may_wait = event.query is None and not self._is_closed  # the sender of a query expects a prompt response
+        if trial.is_shortage and may_wait:
+            self.stats.last_error = trial.summary
+            _log.warning("handler %s will retry: %s", self.spec.name, trial.summary)
+            return False
         output = trial.output[-LOGGED_SIZE_MAX:].decode(errors="replace").strip()
         outcome = f"{trial.summary}: {output}" if output else trial.summary
         if trial.ok:
@@ -170,11 +184,12 @@ class ScriptSink:
             self.stats.last_error = trial.summary
             _log.warning("handler %s failed for %s: %s", self.spec.name, subject, outcome)
         if event.query is None:
-            return
+            return True
         if trial.ok and trial.output:
             self._respond(event.query, trial.output)
         elif not (self._queue and self._queue[0].event is event):  # a filter that matches twice runs the script twice
             event.query.decline()
+        return True
 
     def _respond(self, query: PendingQuery, output: bytes) -> None:
         if not query.remaining_s:

@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from shoal.agent.handlers.webhook_file import QueueFile
+from shoal.node.runtime.host import run_in_thread
 from shoal.node.storage.error import StoreError
 
 SIZE_MAX = 64 << 20
@@ -81,7 +82,7 @@ class DiskQueue:
         finally:
             await self._sync()
             with trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(self._file.close, limiter=self._limiter)
+                await run_in_thread(self._file.close, limiter=self._limiter)
 
     async def _sync(self) -> None:
         self._changed = trio.Event()
@@ -101,7 +102,7 @@ class DiskQueue:
         self._written.unpark_all()
 
     async def _load(self) -> set[str]:
-        stored = await trio.to_thread.run_sync(self._file.read, limiter=self._limiter)
+        stored = await run_in_thread(self._file.read, limiter=self._limiter)
         self.entries = OrderedDict(stored | self.entries)
         self._size = sum(map(len, self.entries.values()))
         return set(stored)
@@ -110,7 +111,7 @@ class DiskQueue:
         changes, self._changes, count = self._changes, {}, self._change_count
         try:
             if changes:
-                await trio.to_thread.run_sync(self._file.write, changes, limiter=self._limiter)
+                await run_in_thread(self._file.write, changes, limiter=self._limiter)
         except StoreError:
             self._changes = changes | self._changes
             raise

@@ -9,6 +9,7 @@ import hmac
 import time
 from base64 import b64decode, b64encode
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -16,6 +17,7 @@ import trio
 from shoal.agent.handlers.webhook_rejection import describe, is_final, retry_after_s
 from shoal.node.config.handlers import HandlerSpec
 from shoal.node.config.parse import ConfigError, reported_at
+from shoal.node.runtime.host import prefer_thread
 from shoal.node.runtime.url_mask import UrlSecrets
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.file import decode_token
@@ -86,7 +88,7 @@ async def post(spec: HandlerSpec, id: str, body: bytes) -> str:
     try:
         url = parse_url(spec)
         with trio.move_on_after(spec.timeout_s) as reading:
-            secrets = await trio.to_thread.run_sync(read_secrets, spec.secret_file, abandon_on_cancel=True)
+            secrets = await prefer_thread(partial(read_secrets, spec.secret_file), abandon_on_cancel=True)
         if not reading.cancelled_caught:
             fetch = Fetch("POST", url, _headers(secrets, id, body), body, f"Shoal/{VERSION}")
             head = await fetch.run(max(0, reading.deadline - trio.current_time()), response.extend)

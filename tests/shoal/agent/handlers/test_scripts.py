@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 import trio
 
+from shoal.agent.handlers import script
 from shoal.agent.handlers.dispatch import Dispatcher
 from shoal.api.facade import serf_events
 from shoal.node.config.handlers import parse_spec
@@ -17,6 +18,7 @@ from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.status import Status
 from tests.api.memory_node import MemoryNode, member_id, remote_service
 from tests.support.polling import until
+from tests.support.shortage import no_threads
 
 WAIT_S = 20
 
@@ -46,6 +48,18 @@ async def running(node, *specs, from_start=False):
 async def ran(node, count, name="h"):
     stats = node.handler_stats[name]
     await until(lambda: stats.succeeded + stats.failed >= count and not stats.queued, WAIT_S)
+
+
+async def test_events_wait_in_order_while_no_process_can_be_started(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(script, "RETRY_S", 0.01)
+    node = MemoryNode()
+    async with running(node, spec("user=echo $SERF_USER_EVENT >> seen")):
+        with no_threads():
+            node.user_event(2, "first", b"")
+            node.user_event(2, "second", b"")
+            await until(lambda: "could not start" in caplog.text)
+        await ran(node, 2)
+    assert (tmp_path / "seen").read_text() == "first\nsecond\n"
 
 
 async def test_user_event_has_serfs_environment_and_no_secret(tmp_path, monkeypatch):
