@@ -5,6 +5,9 @@ file is read before the database, and the admin token after it. A concurrent cha
 crash, which the next start completes, so no retired key or revoked token comes back.
 
 The database is streamed in both directions, so memory use does not depend on its size.
+
+A restore first writes a marker to `identity.key`, and replaces it with the real identity last. In between, no agent
+starts in the directory, not even one of an older release, and another restore may remove what it finds there.
 """
 
 import gzip
@@ -16,19 +19,18 @@ import zlib
 from collections.abc import Mapping
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import IO, BinaryIO, NamedTuple, cast
 
 from shoal.node.process.regular_file import open_file, read_start
 from shoal.node.storage.data_files import KEY_FILE_NAME, renew_inheritance_file
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.error import StoreError, describe_os_error, store_errors
-from shoal.node.storage.file import create_file, draft_of, publish
+from shoal.node.storage.file import create_file, draft_of, publish, replacing
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, ROOT, explain_exposure
 from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock, prepare_directory
-from shoal.node.storage.new_files import NewFiles
+from shoal.node.storage.new_files import INHERITANCE_FILE_NAME, NewFiles
 from shoal.node.storage.schema import check_integrity, connect, finish_draft
-from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, read_secret, write_secret
+from shoal.node.storage.secret_file import IDENTITY_FILE_NAME, UNFINISHED_RESTORE, read_secret, write_secret
 from shoal.node.storage.snapshot import open_snapshot
 from shoal.node.storage.state import find_cluster
 from shoal.node.storage.store import Store
@@ -44,8 +46,14 @@ FRAMING_SIZE_MAX = 64 << 10
 """Bytes of tar headers and padding in a backup."""
 GZIP_START = b"\x1f\x8b"
 PARTS = frozenset({DATABASE_NAME, IDENTITY_FILE_NAME, KEY_FILE_NAME, ADMIN_TOKEN_FILE_NAME})
-EMPTY = frozenset({LOCK_FILE_NAME, "lost+found"})
-"""Names allowed in an empty data directory: the lock of an earlier attempt, and what a new volume contains."""
+EMPTY = frozenset({LOCK_FILE_NAME, draft_of(Path(IDENTITY_FILE_NAME)).name, "lost+found"})
+"""Names allowed in an empty data directory: what precedes the marker of a restore, and what a new volume contains."""
+REMAINS = frozenset(
+    name + suffix
+    for name in (*PARTS, INHERITANCE_FILE_NAME)
+    for suffix in ("", "-wal", "-shm", ".new", ".new-wal", ".new-shm", ".new-journal")
+)
+"""Names that an interrupted restore can leave: its files, their drafts, and what SQLite adds to a database."""
 
 Secrets = Mapping[str, bytes]
 """The contents of the files other than the database, by name."""
@@ -80,10 +88,8 @@ def write_backup(data_dir: Path, file: Path) -> Identity:
             }
             secrets = {name: data for name, data in found.items() if data is not None}
             identity = _check(secrets, data_dir, has_database=True)
-            with TemporaryDirectory(dir=target.parent, prefix=".shoal-") as scratch:
-                draft = Path(scratch, "draft")
-                _pack(secrets, snapshot, draft)
-                publish(draft, target)
+            with replacing(target) as packed:
+                _pack(secrets, snapshot, packed)
     return identity
 
 
@@ -94,8 +100,8 @@ def _check_replaceable(file: Path) -> None:
             raise StoreError(f"{file} is not a backup and will not be overwritten: choose a different name")
 
 
-def _pack(secrets: Secrets, database: IO[bytes], file: Path) -> None:
-    with create_file(file) as packed, tarfile.open(fileobj=packed, mode="w|gz") as archive:
+def _pack(secrets: Secrets, database: IO[bytes], packed: BinaryIO) -> None:
+    with tarfile.open(fileobj=packed, mode="w|gz") as archive:
 
         def add(name: str, size: int, content: IO[bytes]) -> None:
             entry = tarfile.TarInfo(name)
@@ -114,6 +120,7 @@ def restore_backup(file: Path, data_dir: Path) -> Restored:
     """Restore a backup into an empty or new data directory.
 
     Root writes the files as the directory's owner, so that the agent can read them. On failure nothing is left behind.
+    The remains of an interrupted restore count as an empty directory.
     """
     with ExitStack() as stack:
         with store_errors(file, "read"):
@@ -125,19 +132,36 @@ def restore_backup(file: Path, data_dir: Path) -> Restored:
         _act_as_owner(data_dir, stack)
         new_files = NewFiles(data_dir)
         directory = prepare_directory(data_dir)
-        if any(found.name not in EMPTY for found in directory.iterdir()):
-            raise StoreError(f"{directory} is not empty: restore into a new or empty directory")
+        _find_remains(directory)  # another program's directory must not get a lock file
         lock = DirectoryLock.acquire(directory)
         stack.callback(lock.release)
         database = directory / DATABASE_NAME
+        with store_errors(directory):
+            for remnant in _find_remains(directory):
+                remnant.unlink()
         new_files.on_locked(database)
         try:
+            write_secret(directory / IDENTITY_FILE_NAME, UNFINISHED_RESTORE)
             secrets = _unpack(packed, file, draft_of(database))
             identity = _check(secrets, file, has_database=draft_of(database).exists())
             return Restored(identity.id, _install(secrets, database, file, lock))
         except BaseException:
             new_files.remove()
             raise
+
+
+def _find_remains(directory: Path) -> list[Path]:
+    """Return the files of an interrupted restore, its marker last. Raise StoreError if there is any other file."""
+    with store_errors(directory, "read"):
+        found = [path for path in directory.iterdir() if path.name not in EMPTY]
+    marker = directory / IDENTITY_FILE_NAME
+    is_interrupted = False
+    with suppress(OSError):
+        is_interrupted = read_start(marker, len(UNFINISHED_RESTORE) + 1) == UNFINISHED_RESTORE
+    removable = REMAINS if is_interrupted else frozenset()
+    if any(path.name not in removable for path in found):
+        raise StoreError(f"{directory} is not empty: restore into a new or empty directory")
+    return sorted(found, key=lambda path: path == marker)
 
 
 class _Decompressor:
@@ -204,12 +228,10 @@ def _check(secrets: Secrets, origin: Path, *, has_database: bool) -> Identity:
 
 
 def _install(secrets: Secrets, database: Path, origin: Path, lock: DirectoryLock) -> list[ListedToken]:
-    """Move the files into place, and return the tokens in them.
-
-    The database goes last: without it, a node still has its identity and cluster.
-    """
+    """Move the files into place, and return the tokens in them. The identity goes last, and completes the restore."""
     for name, data in sorted(secrets.items()):
-        write_secret(database.with_name(name), data, sync_directory=False)
+        if name != IDENTITY_FILE_NAME:
+            write_secret(database.with_name(name), data, sync_directory=False)
     try:
         with closing(connect(draft_of(database), is_draft=True)) as connection:
             store = Store(draft_of(database), lock, connection, is_draft=False)
@@ -222,6 +244,7 @@ def _install(secrets: Secrets, database: Path, origin: Path, lock: DirectoryLock
         raise StoreError(f"{origin} cannot be restored: {error}") from None
     with store_errors(database):
         publish(draft_of(database), database)
+    write_secret(database.with_name(IDENTITY_FILE_NAME), secrets[IDENTITY_FILE_NAME])
     return tokens
 
 

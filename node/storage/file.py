@@ -2,12 +2,16 @@
 
 import fcntl
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from errno import EINVAL, ENOTSUP, ENOTTY
 from pathlib import Path
 from typing import BinaryIO
 
 from shoal.node.runtime.decoding import decode_text
 from shoal.protocol.error import InvalidRequest
+
+_DESCRIPTORS = Path("/proc/self/fd")
 
 
 def decode_token(raw: bytes) -> str:
@@ -88,6 +92,39 @@ def publish(draft: Path, path: Path) -> None:
     sync_path(draft)
     draft.replace(path)
     sync_path(path.parent)
+
+
+@contextmanager
+def replacing(path: Path) -> Iterator[BinaryIO]:
+    """Yield a file with mode 0600, which atomically and durably replaces `path` at the end of the block.
+
+    This is for secrets outside the data directory, where nothing would remove the draft of a killed process. Where the
+    system allows it, the draft therefore has no name until it is complete.
+    """
+    draft = path.with_name(f".shoal-{os.urandom(8).hex()}")
+    unnamed = _create_unnamed_file(path.parent)
+    try:
+        with unnamed or create_file(draft) as file:
+            yield file
+            file.flush()
+            descriptor = file.fileno()
+            os.fsync(descriptor)
+            if unnamed:  # Python follows the link in /proc only if it is given a `src_dir_fd`
+                os.link(f"{_DESCRIPTORS}/{descriptor}", draft, src_dir_fd=descriptor)
+            draft.replace(path)
+    except BaseException:
+        with suppress(OSError):
+            draft.unlink()
+        raise
+    sync_path(path.parent)
+
+
+def _create_unnamed_file(directory: Path) -> BinaryIO | None:
+    """Create a file that can be given a name later, or return None. Only Linux can, on most local file systems."""
+    if hasattr(os, "O_TMPFILE") and _DESCRIPTORS.is_dir():
+        with suppress(OSError):
+            return os.fdopen(os.open(directory, os.O_WRONLY | os.O_TMPFILE, 0o600), "wb")
+    return None
 
 
 def sync_path(path: Path) -> None:

@@ -28,6 +28,8 @@ from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.security.identity import Identity
 
 IDENTITY_FILE_NAME = "identity.key"
+UNFINISHED_RESTORE = b"shoal restore has not finished\n"
+"""The content of the identity file during a restore. No release starts with it; see `node.storage.backup`."""
 TOKEN_SIZE = 32
 """Random bytes of a token."""
 T = TypeVar("T")
@@ -118,6 +120,11 @@ def read_identity(data_dir: Path) -> Identity | None:
     blob = read_secret(path, check_owner=True)
     if blob is None:
         return None
+    if blob == UNFINISHED_RESTORE:
+        raise StoreError(
+            f"a restore into {data_dir} has not finished: run `shoal restore` again, "
+            "or empty the directory to start as a new member"
+        )
     try:
         return Identity.from_bytes(blob)
     except MalformedMessage as error:

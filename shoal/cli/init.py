@@ -19,6 +19,8 @@ OPERATOR_KEY = "operator.key"
 CONFIG = "shoal.toml"
 CA_CERTIFICATE = "ca.pem"
 CA_KEY = "ca.key"
+WRITE_ORDER = (OPERATOR_KEY, CA_KEY, CA_CERTIFICATE, CONFIG, CLUSTER_KEY)
+"""The cluster key appears last, so no agent can use it without the settings that secure the cluster."""
 SERVICE_DIRECTORY = Path("/etc/shoal")
 """Where the systemd unit looks for its files."""
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
@@ -89,9 +91,10 @@ def init(directory: Path, with_tls: bool) -> None:
         raise Failure(f"{directory} contains characters that {CONFIG} cannot hold: choose another directory")
     key_names = [CLUSTER_KEY, OPERATOR_KEY, *((CA_KEY, CA_CERTIFICATE) if with_tls else ())]
     try:
-        has_sample = _is_sample(directory / CONFIG)
-        _check_unused(directory, key_names, SAMPLE_COPY if has_sample else CONFIG)
-        _write_files(directory, has_sample, with_tls)
+        with ExitStack() as undo:
+            _make_directory(directory, undo)
+            has_sample = _write_files(directory, key_names, with_tls)
+            undo.pop_all()
     except OSError as error:
         raise Failure(describe_os_error(error, directory, "written")) from None
 
@@ -118,8 +121,6 @@ def _is_sample(path: Path) -> bool:
 
 
 def _check_unused(directory: Path, key_names: list[str], config_name: str) -> None:
-    if os.path.lexists(directory) and not directory.is_dir():
-        raise Failure(f"{directory} is not a directory")
     found = [name for name in (*key_names, config_name) if os.path.lexists(directory / name)]
     if not found:
         return
@@ -131,58 +132,84 @@ def _check_unused(directory: Path, key_names: list[str], config_name: str) -> No
     raise Failure(f"{directory} already contains {', '.join(found)}, so nothing was written: {advice}")
 
 
-def _write_files(directory: Path, has_sample: bool, with_tls: bool) -> None:
-    """Write all files, or leave everything as it was."""
-    from shoal.node.storage.file import sync_path, write_new_file
-    from shoal.node.storage.key_file import write_key_file, write_signing_key
+def _make_directory(directory: Path, undo: ExitStack) -> None:
+    if os.path.lexists(directory) and not directory.is_dir():
+        raise Failure(f"{directory} is not a directory")
+    umask = os.umask(0)  # whatever it is, the service's user has to read shoal.toml
+    try:
+        for level in (*reversed(directory.parents), directory):
+            if not level.exists():
+                level.mkdir(0o755)
+                undo.callback(_remove_if_empty, level)
+    finally:
+        os.umask(umask)
+
+
+def _remove_if_empty(directory: Path) -> None:
+    with suppress(OSError):
+        directory.rmdir()
+
+
+def _write_files(directory: Path, key_names: list[str], with_tls: bool) -> bool:
+    """Write all files, or leave everything as it was. Return whether the package's sample was renamed."""
+    from shoal.node.storage.file_set import open_file_set
+
+    config = directory / CONFIG
+    with ExitStack() as undo:
+        with open_file_set(directory, WRITE_ORDER) as files:
+            has_sample = _is_sample(config)
+            _check_unused(directory, key_names, SAMPLE_COPY if has_sample else CONFIG)
+            for name, (text, mode) in _generate_files(directory, with_tls).items():
+                files.add(name, text.encode(), mode)
+            if has_sample:
+                config.rename(directory / SAMPLE_COPY)
+                undo.callback(_put_sample_back, directory)
+            files.commit()
+        undo.pop_all()
+    return has_sample
+
+
+def _put_sample_back(directory: Path) -> None:
+    if not os.path.lexists(directory / CONFIG):
+        (directory / SAMPLE_COPY).rename(directory / CONFIG)
+
+
+def _generate_files(directory: Path, with_tls: bool) -> dict[str, tuple[str, int]]:
+    """Return the content and mode of each file, by name."""
+    from shoal.node.clock import unix_ms
     from shoal.node.transport.resolver import is_ipv6_only
-    from shoal.protocol.license.signing_key import format_public_key
+    from shoal.protocol.license.signing_key import SigningKey, format_public_key
+    from shoal.protocol.swim.keys.key_file import encode_key_file
+    from shoal.protocol.swim.keys.keyring import Keyring
 
     def quoted(name: str) -> str:
         return json.dumps(str(directory / name), ensure_ascii=False)  # also a TOML string, if it is printable
 
-    config = directory / CONFIG
-    with ExitStack() as undo:
-        for level in (*reversed(directory.parents), directory):
-            if not level.exists():
-                level.mkdir()
-                undo.callback(level.rmdir)
-                level.chmod(0o755)  # whatever the umask, the service's user has to read shoal.toml
-        write_key_file(directory / CLUSTER_KEY)
-        undo.callback((directory / CLUSTER_KEY).unlink)
-        operator = write_signing_key(directory / OPERATOR_KEY)
-        undo.callback((directory / OPERATOR_KEY).unlink)
-        if with_tls:
-            _write_authority(directory, undo)
-        if has_sample:
-            undo.callback(config.rename(directory / SAMPLE_COPY).rename, config)
-        template = TEMPLATE + (WITH_TLS if with_tls else WITHOUT_TLS)
-        text = template.format(
-            key_file=quoted(CLUSTER_KEY),
-            public_key=format_public_key(operator.public_key),
-            wildcard="[::]" if is_ipv6_only() else "0.0.0.0",
-            certificate=quoted("tls.crt"),
-            tls_key=quoted("tls.key"),
-            ca_certificate=quoted(CA_CERTIFICATE),
-        )
-        write_new_file(config, text, 0o644)
-        undo.callback(config.unlink)
-        config.chmod(0o644)
-        sync_path(directory)
-        undo.pop_all()
+    operator = SigningKey.generate(os.urandom)
+    template = TEMPLATE + (WITH_TLS if with_tls else WITHOUT_TLS)
+    settings = template.format(
+        key_file=quoted(CLUSTER_KEY),
+        public_key=format_public_key(operator.public_key),
+        wildcard="[::]" if is_ipv6_only() else "0.0.0.0",
+        certificate=quoted("tls.crt"),
+        tls_key=quoted("tls.key"),
+        ca_certificate=quoted(CA_CERTIFICATE),
+    )
+    files = {
+        CLUSTER_KEY: (encode_key_file(Keyring.generate(unix_ms(), os.urandom)), 0o600),
+        OPERATOR_KEY: (operator.encode_file(), 0o600),
+        CONFIG: (settings, 0o644),
+    }
+    return files | _generate_authority() if with_tls else files
 
 
-def _write_authority(directory: Path, undo: ExitStack) -> None:
+def _generate_authority() -> dict[str, tuple[str, int]]:
     from shoal.node.config.config import DEFAULT_DOMAINS
     from shoal.node.runtime.host import wall_time
-    from shoal.node.storage.file import write_new_file
     from shoal.node.tls.x509 import create_authority
 
     certificate, key = create_authority(DEFAULT_DOMAINS, wall_time())
-    for name, text, mode in ((CA_KEY, key, 0o600), (CA_CERTIFICATE, certificate, 0o644)):
-        write_new_file(directory / name, text, mode)
-        undo.callback((directory / name).unlink)
-        (directory / name).chmod(mode)  # whatever the umask, the service's user has to read the certificate
+    return {CA_KEY: (key, 0o600), CA_CERTIFICATE: (certificate, 0o644)}
 
 
 def _start_command(directory: Path) -> str:

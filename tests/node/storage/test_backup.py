@@ -59,7 +59,7 @@ async def test_backup_leaves_the_directory_as_it_is(tmp_path: Path) -> None:
 
 
 async def test_backup_after_a_crash_has_the_last_changes(tmp_path: Path) -> None:
-    """The directory of a killed agent is left as it is, and backed up with what SQLite had not moved to its main file yet."""
+    """The directory of a killed agent is left as it is, and backed up with the commits in its WAL."""
     state = await _opened(tmp_path / "d")
     await state.store.save_seeds(["a:1"])
     shutil.copytree(tmp_path / "d", tmp_path / "killed")
