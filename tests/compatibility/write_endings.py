@@ -32,6 +32,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from functools import partial
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -50,10 +51,17 @@ def lost_at(get: Callable[[str], Any]) -> dict[str, str]:
     return {one["name"]: one["lost_at"] for one in get("/v1/cluster/services")["problems"] if one["lost_at"]}
 
 
+def open_state(path: Path) -> sqlite3.Connection:
+    """Open a database for reading. Agents after 0.9.0 lock SQLite out, and have a reader of their own."""
+    if find_spec("shoal.node.storage.snapshot"):
+        return import_module("shoal.node.storage.snapshot").load_snapshot(path)
+    return sqlite3.connect(f"file:{path}?mode=ro", uri=True)
+
+
 def stored_values(directory: Path, prefix: bytes) -> dict[bytes, bytes]:
     """Return the stored records of one kind, by the rest of their keys. The agent may be running."""
     row_prefix = f"record:{prefix.hex()}"
-    with closing(sqlite3.connect(f"file:{directory / 'state.db'}?mode=ro", uri=True)) as database:
+    with closing(open_state(directory / "state.db")) as database:
         rows = database.execute("SELECT key, value FROM meta WHERE key GLOB ?", (f"{row_prefix}*",))
         return {bytes.fromhex(key.removeprefix(row_prefix)): value for key, value in rows}
 

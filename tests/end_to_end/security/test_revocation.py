@@ -3,7 +3,6 @@
 import json
 import shutil
 import signal
-import sqlite3
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -12,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from shoal.client.response import Response
+from shoal.node.storage.snapshot import load_snapshot
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
 from shoal.simulations.processes.cluster import Cluster
@@ -32,7 +32,7 @@ OPERATOR = SigningKey.generate(lambda size: b"\6" * size)
 
 def has_stored_contacts(agent: AgentProcess) -> bool:
     """Return whether a node has stored its contacts, which it needs after a kill; it stores them after it met them."""
-    with closing(sqlite3.connect(f"file:{agent.data_dir / 'state.db'}?mode=ro", uri=True)) as state:
+    with closing(load_snapshot(agent.data_dir / "state.db")) as state:
         return bool(state.execute("SELECT count(*) FROM contacts").fetchone()[0])
 
 
