@@ -18,6 +18,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.wire.field import pack
 from shoal.simulations.operations.cluster import simulate
+from tests.support.shortage import no_descriptors
 
 pytestmark = pytest.mark.slow
 
@@ -107,6 +108,17 @@ def run(script, directory, signers=1, others=2):
             nursery.cancel_scope.cancel()
 
     simulate(main)
+
+
+def test_renewal_is_retried_once_descriptors_are_free(tmp_path):
+    async def script(site, *machines):
+        serials = {site.leaf(one).serial_number for one in machines}
+        with no_descriptors():
+            await site.pass_days(24)
+        await site.cluster.until(lambda: serials.isdisjoint(site.leaf(one).serial_number for one in machines), 600)
+        await site.until_all_verify()
+
+    run(script, tmp_path, others=1)
 
 
 def test_renewals_a_dead_signer_and_an_expulsion(tmp_path):
