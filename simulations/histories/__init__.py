@@ -20,4 +20,5 @@ Each further subject has its own histories and checks:
     one host's trouble     bystander_episodes, drill; outages, alarms, bystanders
     the last hosts         survivor_episodes; list_reads, balancers
     planned downtime       paging_episodes, paging_steps; expectations, maintenance
+    failing disks          disk_episodes, disk_steps; disk_fault, disks
 """

@@ -30,7 +30,7 @@ from shoal.simulations.operations.machine import CHANGING_SERVICE, SHARED_SERVIC
 
 
 class Flaw(NamedTuple):
-    """Something that is wrong in a list. It becomes a violation of its rule once the deadline has passed."""
+    """Something that is wrong in a view. It becomes a violation of its rule once the deadline has passed."""
 
     deadline: float
     rule: str

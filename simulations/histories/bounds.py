@@ -113,6 +113,12 @@ STATUS_CACHE_S = 5
 """The other members' reports in a status may be this old."""
 PLANNED_DOWNTIME_S = 3_600
 """For how long a member that fails in maintenance raises no finding."""
+DISK_RESPONSE_S = 12
+"""For the response to a change. It is due once the write has hung for 10 s."""
+DISK_NOTICE_S = 30
+"""From the first write that fails or hangs, until /readyz and status name the disk."""
+DISK_RECOVERY_S = 15
+"""From the repair of a disk, until the node has stored its changes and is ready."""
 
 WARNING_SHARE = 0.8
 """Status warns once the catalog is this full."""

@@ -10,6 +10,7 @@ from shoal.simulations.histories.view import Instance
 from shoal.simulations.operations.machine import CHECK_TTL, DEPLOYED_SERVICE
 
 REGISTRATIONS = "/v1/cluster/registrations"
+BROKEN_SUFFIX = "-broken"
 LARGE_TAG_COUNTS = (2, 9)
 """Tags of 1 kB each. Two do not fit in a datagram, and nine do not fit in one fact."""
 TAG_LENGTH = 1_000
@@ -54,7 +55,7 @@ class Deploys:
             if old_id:
                 await self._deregister(member, old_id, successor)
         if size:
-            self._broken[member] = id = f"{prefix}-broken"
+            self._broken[member] = id = prefix + BROKEN_SUFFIX
             body = {"name": DEPLOYED_SERVICE, "id": id, "port": release, "checks": [{"ttl": CHECK_TTL}]}
             await self._write(member, "PUT", REGISTRATIONS, body)
 
@@ -80,6 +81,13 @@ class Deploys:
             await trio.sleep(ROLL_PAUSE_S)
             await self._register(member, Instance(new.id, next(self._releases)), tag_count=0)
             await trio.sleep(ROLL_PAUSE_S)
+
+    def roll_back_broken(self, member: Member, id: str, *, is_registered: bool) -> None:
+        """Record that a restart has undone the registration or the removal of an instance whose check never passes."""
+        if is_registered:
+            self._broken[member] = id
+        elif self._broken.get(member) == id:
+            del self._broken[member]
 
     async def _register(self, member: Member, instance: Instance, tag_count: int) -> None:
         tags = [f"{instance.port}-{number}".ljust(TAG_LENGTH, "x") for number in range(tag_count)]

@@ -7,10 +7,12 @@ from typing import Any
 
 from shoal.simulations.histories.bounds import PROFILES, REAP, RECOVERY
 from shoal.simulations.histories.bystander_episodes import bystander_history
+from shoal.simulations.histories.disk_episodes import disk_history
 from shoal.simulations.histories.episodes import add_datacenter, add_episodes
 from shoal.simulations.histories.history import (
     BYSTANDER_OPERATIONS,
     CUTS,
+    DISK_OPERATIONS,
     EPISODE_OPERATIONS,
     GENERATED_NODES_MAX,
     MACHINE_LISTS,
@@ -45,7 +47,10 @@ BYSTANDER_EVERY = 10
 """Seeds 9, 19, 29 and so on have a bystander."""
 SURVIVORS_AT = 6
 SURVIVORS_EVERY = 20
-"""Seeds 6, 26, 46 and so on destroy hosts for good. The others are about membership and repair."""
+"""Seeds 6, 26, 46 and so on destroy hosts for good."""
+DISKS_AT = 11
+DISKS_EVERY = 20
+"""Seeds 11, 31, 51 and so on have failing disks. The others are about membership and repair."""
 RANDOM_WALK_EVERY = 4
 """Of those, every fourth seed takes independent random steps. The rest consist of episodes."""
 TWO_DATACENTERS_EVERY = 7
@@ -91,6 +96,7 @@ _SCRIPTED = (
     *TURNOVER_OPERATIONS,
     *BYSTANDER_OPERATIONS,
     *PAGING_OPERATIONS,
+    *DISK_OPERATIONS,
 )
 
 
@@ -109,6 +115,8 @@ def _generate_steps(seed: int) -> History:
         return bystander_history(seed)
     if seed % SURVIVORS_EVERY == SURVIVORS_AT:
         return survivor_history(seed)
+    if seed % DISKS_EVERY == DISKS_AT:
+        return disk_history(seed)
     if seed % RELAYS_EVERY:
         return generate_small(seed)
     return relay_history(seed // RELAYS_EVERY, Random(f"relay history {seed}"))

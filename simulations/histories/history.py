@@ -134,6 +134,10 @@ class Operation(StrEnum):
     CLEAR_EXPECTATION = "clear-expectation"
     ENTER_MAINTENANCE = "enter-maintenance"
     EXIT_MAINTENANCE = "exit-maintenance"
+    FILL_DISK = "fill-disk"
+    HANG_DISK = "hang-disk"
+    REPAIR_DISK = "repair-disk"
+    REPEAT = "repeat"
     WAIT = "wait"
 
 
@@ -198,6 +202,24 @@ BYSTANDER_OPERATIONS = (Operation.DEREGISTER_ALL, *CLOCK_CHANGES)
 """The same for those of `bystander_episodes`."""
 PAGING_OPERATIONS = (*DECLARATIONS, Operation.ENTER_MAINTENANCE, Operation.EXIT_MAINTENANCE)
 """The same for those that `paging_episodes` adds to a history of any kind."""
+DISK_OPERATIONS = (Operation.FILL_DISK, Operation.HANG_DISK, Operation.REPAIR_DISK, Operation.REPEAT)
+"""The same for those of `disk_episodes`."""
+NEED_WORKING_DISK = (
+    *WRITES,
+    *DECLARATIONS,
+    Operation.EXTERNAL,
+    Operation.TAG,
+    Operation.CHATTER,
+    Operation.ROTATE_KEY,
+    Operation.LEAVE,
+    Operation.FORCE_LEAVE,
+    Operation.PRUNE,
+    Operation.SNAPSHOT,
+    Operation.BACKUP,
+    Operation.RESTORE,
+    Operation.PAUSE,
+)
+"""These skip a machine that has a disk fault. The oracle has no rules for their results there."""
 
 
 @dataclass(frozen=True, slots=True)

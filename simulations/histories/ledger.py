@@ -11,7 +11,8 @@ from shoal.simulations.histories.losses import LargeLosses
 from shoal.simulations.histories.observer import Observer, Run
 from shoal.simulations.histories.outages import Outages
 from shoal.simulations.histories.truth import Member, State, Truth
-from shoal.simulations.histories.view import View
+from shoal.simulations.histories.view import Instance, View
+from shoal.simulations.operations.machine import SHARED_SERVICE
 
 
 class Ledger:
@@ -35,6 +36,9 @@ class Ledger:
     def advance(self, now: float) -> None:
         """Let time pass."""
         self.truth.advance(now)
+        for member in self.truth.running:
+            if member.disk_fault is not None and member.disk_fault.is_over(now):
+                member.disk_fault = None
         nodes = [node for node in self.nodes.values() if node.member.has_process]
         for node in nodes:
             node.advance()
@@ -67,13 +71,13 @@ class Ledger:
 
     def begin_step(self, *, may_interfere: bool) -> None:
         """Remember who was alive before an operation. One that `may_interfere` can keep news from arriving."""
-        durable_at = self.truth.now - bounds.DURABLE_S
         for member, node in self.nodes.items():
             run = node.run
             if may_interfere:
                 run.forced.clear()
             if member.state is State.RUNNING or member not in self._before_step:
                 steady = {one for one in run.live_since if one not in run.outages and node.status_of(one) == "alive"}
+                durable_at = member.stored_until(self.truth.now)
                 settled = {one for one in steady if run.live_since[one] <= durable_at}
                 self._before_step[member] = (run, set(node.awaited) | node.known.keys() - run.listed, settled)
 
@@ -137,6 +141,7 @@ class Ledger:
         """Record an announced stop."""
         timeouts = self.truth.timeouts
         member.announced_until = self.truth.now + max(timeouts.stop_grace_s, timeouts.restart_grace_s)
+        self._forget_unsaved(member)
         self._announce(member)
 
     def on_leave(self, member: Member) -> None:
@@ -153,6 +158,7 @@ class Ledger:
         if member.has_process:
             member.crash_count += 1
             self.nodes[member].on_crash()
+            self._forget_unsaved(member)
         member.state = state
 
     def on_maintenance(self, member: Member, *, is_enabled: bool) -> None:
@@ -163,6 +169,23 @@ class Ledger:
         for node in self.nodes.values():
             node.saw_maintenance_at.pop(member, None)
 
+    def on_rollback(self, member: Member, service: str, id: str, restored: Instance | None) -> None:
+        """Record that a restart has undone the unsaved changes to an ID, which is left with `restored` or nothing."""
+        registered = member.instances[service]
+        for undone in [one for one in registered if one.id == id]:
+            del registered[undone]
+            member.removed_at[undone] = self.truth.now
+            member.undeployed.add(undone)
+        if restored is not None:
+            registered[restored] = self.truth.now
+            member.removed_at.pop(restored, None)
+            member.successors.pop(restored, None)
+        for node in self.nodes.values():
+            node.run.answers.pop((service, member), None)
+            # To the other nodes, its initial services are then as new as those of a member that has just joined.
+            if service == SHARED_SERVICE and member in node.known:
+                node.known[member] = self.truth.now + self.truth.seconds(bounds.SPREAD)
+
     def on_force_leave(self, issuer: Member, member: Member) -> None:
         """Record a force-leave that the issuer has accepted."""
         self.outages.on_removal(issuer, member)
@@ -171,6 +194,12 @@ class Ledger:
         for node in self._audience(issuer):
             if member not in node.paths.connected:
                 node.run.forced.add(member)
+
+    def _forget_unsaved(self, member: Member) -> None:
+        """A process that ends during a disk fault may lose whatever it has learned since that began."""
+        if member.disk_fault is not None:
+            self.nodes[member].on_crash()
+            self.expectations.on_data_loss(member)
 
     def _announce(self, member: Member) -> None:
         for node in self._audience(member):

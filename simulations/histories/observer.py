@@ -350,7 +350,7 @@ class Observer:
 
     def on_crash(self) -> None:
         """Forget what may not have reached the disk."""
-        durable_at = self._truth.now - bounds.DURABLE_S
+        durable_at = self.member.stored_until(self._truth.now)
         contacts = self.member.contacts
         self.known = {member: at for member, at in self.known.items() if at <= durable_at}
         self.member.contacts = {member: contact for member, contact in contacts.items() if contact[1] <= durable_at}

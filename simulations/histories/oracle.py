@@ -24,6 +24,7 @@ A violation is named after its promise, and the way in which that was broken:
     bystander    The troubles of a host that offers nothing change no other host's answers. See `bystanders`.
     lists        The errors of the lists of services end, and the lists are then right. See `balancers`.
     maintenance  A host that is down in maintenance raises no finding for an hour. See `maintenance`.
+    disk         A failing disk decides the response to a change, never its effect. See `disks` and `disk_steps`.
     drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
     true-status  Status is healthy only when the cluster is, and always when it is.
 """
@@ -41,6 +42,7 @@ from shoal.simulations.histories.answers import Answers, Breaches
 from shoal.simulations.histories.balancers import Balancers
 from shoal.simulations.histories.bystanders import Bystanders
 from shoal.simulations.histories.datacenters import Datacenters
+from shoal.simulations.histories.disks import Disks
 from shoal.simulations.histories.durability import Durability
 from shoal.simulations.histories.entries import Entry
 from shoal.simulations.histories.expectations import NEVER
@@ -82,6 +84,7 @@ class Oracle:
         self._bystanders = Bystanders(ledger, self.counts)
         self._balancers = Balancers(ledger, self.counts)
         self._maintenance = Maintenance(ledger, self.counts)
+        self._disks = Disks(ledger.truth, self.counts)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
         """Record violations at a node."""
@@ -118,6 +121,7 @@ class Oracle:
             self._entries_outlive_hosts,
             self._bystanders.check,
             self._every_error_ends,
+            self._node_is_useful_without_its_disk,
         )
         for member, view in views.items():
             node = self._ledger.nodes[member]
@@ -239,15 +243,15 @@ class Oracle:
             yield "seeds/own", f"the node does not serve its own service {bound_s} s after its start"
         is_alone = run.is_new and not node.has_had_peer and not node.paths.connected
         must_start_cluster = is_alone and member.host in member.seeds
-        if must_start_cluster and not view.is_ready and self._is_overdue(member.started_at + bound_s):
+        is_unready = not view.is_ready and member.disk_fault is None
+        if must_start_cluster and is_unready and self._is_overdue(member.started_at + bound_s):
             yield "seeds/bootstrap", f"the node is not ready after {bound_s} s, although it is one of its own seeds"
         if is_alone and self._waits_for_seeds(node) and (view.is_ready or not view.is_partial):
             yield "seeds/unjoined", "the node is ready or has a complete view, although no seed has responded"
-        if run.was_ready and not view.is_ready:
+        if run.was_ready and is_unready:
             yield "seeds/unready", "/readyz fails, although it has passed before"
 
     def _interfaces_tell_one_story(self, node: Observer, view: View) -> Breaches:
-        del node
         live_hosts = {view.members[id].host for id in view.live}
         state = "isolated" if view.is_isolated else "partial" if view.is_partial else "complete"
         for service, found in view.lookups.items():
@@ -266,7 +270,7 @@ class Oracle:
                 yield "one-story/embedding", f"{front_end} has {_join(statuses)}, but HTTP has {_join(native)}"
         if len(set(view.doubts.values())) > 1:
             yield "one-story/partial", f"the front ends disagree on whether the view is partial: {view.doubts}"
-        if state != "partial" and not view.is_ready:
+        if state != "partial" and not view.is_ready and node.member.disk_fault is None:
             yield "one-story/ready", f"/readyz fails, although the view is {state}"
 
     def _lookups_pass_over_unusable_datacenters(self, node: Observer, view: View) -> Breaches:
@@ -276,6 +280,11 @@ class Oracle:
 
     def _every_error_ends(self, node: Observer, view: View) -> Breaches:
         for flaw in self._balancers.find_flaws(node, view):
+            if self._is_overdue(flaw.deadline):
+                yield flaw.rule, flaw.text
+
+    def _node_is_useful_without_its_disk(self, node: Observer, view: View) -> Breaches:
+        for flaw in self._disks.find_flaws(node.member, view):
             if self._is_overdue(flaw.deadline):
                 yield flaw.rule, flaw.text
 
@@ -476,6 +485,7 @@ class Oracle:
         self.report(member, self._datacenters.check_status(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._lateness.check_status(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._maintenance.check_status(self._ledger.nodes[member], status, asked_at))
+        self.report(member, self._disks.check_status(self._ledger.nodes[member], status, asked_at))
 
     def check_findings(self, member: Member, status: Any, paged: set[Service], asked_at: float) -> None:
         """Check what a status report pages for. Unlike in `check_status`, the view may have changed meanwhile."""
@@ -501,7 +511,7 @@ class Oracle:
         is_well = not problem and not has_missed_maintenance(node, node.view)
         if is_quiet and is_well and self._has_converged(node, asked_at):
             for finding in status["findings"]:
-                if not self._is_true_finding(node, finding, asked_at):
+                if not (self._is_true_finding(node, finding, asked_at) or self._disks.explains(finding)):
                     yield "true-status/unhealthy", f"nothing is wrong, but status says: {finding['summary']}"
 
     def _find_hidden_problem(self, node: Observer, asked_at: float) -> str:

@@ -1,5 +1,6 @@
 """Performs a history on machines, keeps the truth up to date, and shows the oracle what the nodes say."""
 
+import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
@@ -15,11 +16,13 @@ from shoal.simulations.histories import bounds
 from shoal.simulations.histories.alarms import read_paged, read_verdicts
 from shoal.simulations.histories.chatter import Chatter
 from shoal.simulations.histories.deploys import Deploys
+from shoal.simulations.histories.disk_steps import DiskSteps, Request
 from shoal.simulations.histories.drill import Drill
 from shoal.simulations.histories.entries import Entry
 from shoal.simulations.histories.entry_reads import watch_entry
 from shoal.simulations.histories.history import (
     DECLARATIONS,
+    NEED_WORKING_DISK,
     NODES_MAX,
     SHARED_SEED_COUNT,
     WRITES,
@@ -65,6 +68,8 @@ BOOT_S = 3.0
 HOUR_S = 3_600
 DAY_S = 86_400
 JOURNAL_PAGE_MAX = 1_000
+DIRECTORY = re.compile(r"(?<= )/\S+/(?=\w+\.db)")
+"""The directory of a database in a finding. It is temporary, and would make the timelines of two runs differ."""
 
 
 class _Address(NamedTuple):
@@ -156,6 +161,7 @@ class Runner:
         self._paging = Paging(
             self._ledger, self.oracle, self._simulated_machine, self._change, has_wrong_clocks=history.has_wrong_clocks
         )
+        self._disks = DiskSteps(self._ledger, self.oracle, self._deploys, self._simulated_machine, self._clock)
         self.timeline: list[Moment] = []
 
     @property
@@ -279,6 +285,8 @@ class Runner:
         async def ask(member: Member) -> None:
             machine = self._machines[member.name]
             reports[member] = status = await machine.status()
+            if member.disk_fault is not None and self._clock() - asked_at > bounds.DISK_NOTICE_S:
+                self.oracle.report(member, [("disk/status", "status waits for the disk")])
             if self._history.bystanders:
                 paged = await read_paged(machine, status)
                 self._truth.now = self._clock()
@@ -286,7 +294,7 @@ class Runner:
 
         await _for_each(ask, before)
         for member, view in (await self._observe()).items():
-            summaries = [finding["summary"] for finding in reports[member]["findings"]]
+            summaries = [DIRECTORY.sub("", finding["summary"]) for finding in reports[member]["findings"]]
             self.timeline.append(Moment(self._truth.now, member.name, "status", " ".join(summaries) or "healthy"))
             if view == before[member]:
                 self.oracle.check_status(member, reports[member], asked_at)
@@ -296,7 +304,7 @@ class Runner:
 
     async def _check_verdicts(self) -> None:
         """Look for verdicts between the samples. Those at the end of an outage are refuted within a round trip."""
-        for member in self._truth.running:
+        for member in self._members_with_journals():
             reply = await self._machines[member.name].http(f"/v1/cluster/journal?kind=member&limit={JOURNAL_PAGE_MAX}")
             self.oracle.check_verdicts(member, reply.json()["entries"])
 
@@ -305,10 +313,13 @@ class Runner:
         truth = self._truth
         quiet_s = int(truth.now - truth.stepped_at - truth.seconds(bounds.RECOVERY))
         # Once a clock has been set back, the old entries of its journal pass for recent ones.
-        members = [member for member in truth.running if member.name not in self._clocks_set_back]
+        members = [member for member in self._members_with_journals() if member.name not in self._clocks_set_back]
         for member in members if quiet_s > 0 else ():
             reply = await self._machines[member.name].http(f"/v1/cluster/journal?kind=member&since={quiet_s}s")
             self.oracle.check_journal(member, reply.json()["entries"])
+
+    def _members_with_journals(self) -> list[Member]:
+        return [member for member in self._truth.running if member.disk_fault is None]
 
     # --- operating ------------------------------------------------------------------------------
 
@@ -317,6 +328,8 @@ class Runner:
         members = [truth.current[name] for name in step.names if name in truth.current]
         if operation is Operation.COLD_START:
             members = [member for member in truth.members if member.has_process]
+        if operation in NEED_WORKING_DISK:
+            members = [member for member in members if member.disk_fault is None]
         if operation is Operation.RESTORE:
             members = list(filter(self._turnover.can_restore, members))
         self._ledger.begin_step(may_interfere=operation is not Operation.FORCE_LEAVE)
@@ -361,6 +374,10 @@ class Runner:
             Operation.HUSH: (self._chatter.hush,),
             Operation.ENTER_MAINTENANCE: (partial(self._paging.set_maintenance, is_enabled=True),),
             Operation.EXIT_MAINTENANCE: (partial(self._paging.set_maintenance, is_enabled=False),),
+            Operation.FILL_DISK: (self._disks.fill,),
+            Operation.HANG_DISK: (partial(self._disks.hang, nursery=self._watchers),),
+            Operation.REPAIR_DISK: (self._disks.repair,),
+            Operation.REPEAT: (self._disks.repeat,),
             **dict.fromkeys(DECLARATIONS, (partial(self._paging.declare, step=step),)),
         }
         if operation in actions:
@@ -455,7 +472,10 @@ class Runner:
         seeds = seeds or self._seeds_of(member)
         member.state = State.EXITED  # the host is up before the process listens
         self._advance()
-        await self._machines[member.name].start(seeds)
+        if member.disk_fault is None:
+            await self._machines[member.name].start(seeds)
+        else:
+            await self._disks.start(member, seeds)
         self._advance()
         self._ledger.on_start(member, frozenset(seed.address for seed in seeds))
         self._advance()
@@ -471,6 +491,7 @@ class Runner:
         if member.state is State.RUNNING:
             self._ledger.on_stop(member)
             self._advance()
+            self._disks.end_hang_soon(member)
             await self._machines[member.name].stop()
         await self._crash(member)  # a paused process ignores SIGTERM, so its service manager kills it
 
@@ -495,6 +516,7 @@ class Runner:
         await trio.sleep(BOOT_S)
 
     async def _wipe(self, member: Member) -> None:
+        await self._disks.repair(member)
         self._machines[member.name].wipe()
         successor = self._add_identity(member.name, member.host)
         successor.has_sidecar = member.has_sidecar
@@ -538,7 +560,8 @@ class Runner:
             self.oracle.report(member, [("changes/rejected", f"registering an external node returns {reply.status}")])
 
     async def _write_entry(self, step: Step) -> None:
-        if member := self._truth.current.get(step.names[0]):
+        member = self._truth.current.get(step.names[0])
+        if member is not None and member.disk_fault is None:
             entry = Entry(step.amount, self._history.datacenter_of(step.names[-1]))
             await self._turnover.write(member, entry, is_removal=step.operation is Operation.DELETE_ENTRY)
 
@@ -568,7 +591,7 @@ class Runner:
             member.tag = value
 
     async def _change(self, member: Member, method: str, target: str, body: object = None) -> bool:
-        """Send a write to a node if it is running. Return whether it succeeded."""
+        """Send a write to a node if it is running. Return whether it must have taken effect."""
         if member.state is not State.RUNNING:
             return False
         is_accepted = await self._send(member, method, target, body)
@@ -577,6 +600,9 @@ class Runner:
         return is_accepted
 
     async def _send(self, member: Member, method: str, target: str, body: object) -> bool:
+        if member.disk_fault is not None:
+            await self._disks.send(member, Request(method, target, body))
+            return True
         reply = await self._machines[member.name].http(target, method, body)
         if reply.status != HTTPStatus.OK:
             self.oracle.report(member, [("changes/rejected", f"{method} {target} returns {reply.status}")])

@@ -6,7 +6,8 @@ from enum import Enum, auto
 from itertools import permutations
 from math import inf
 
-from shoal.simulations.histories.bounds import Timeouts
+from shoal.simulations.histories.bounds import DURABLE_S, Timeouts
+from shoal.simulations.histories.disk_fault import DiskFault
 from shoal.simulations.histories.view import Instance, View
 from shoal.simulations.operations.links import Links
 from shoal.simulations.operations.machine import (
@@ -51,6 +52,7 @@ class Member:
     announced_until: float = -inf
     """When it is due back, if its latest process announced a stop."""
     crash_count: int = 0
+    disk_fault: DiskFault | None = None
     check: str | None = None
     """The status of the check of its `CHANGING_SERVICE`, or None while that is not registered."""
     check_changed_at: float = 0.0
@@ -112,6 +114,11 @@ class Member:
     @property
     def has_process(self) -> bool:
         return self.state in (State.RUNNING, State.PAUSED)
+
+    def stored_until(self, now: float) -> float:
+        """Return the time up to which its disk must have what it has learned."""
+        worked_until = now if self.disk_fault is None else self.disk_fault.began_at
+        return worked_until - DURABLE_S
 
     def set_check(self, status: str | None, now: float) -> None:
         """Record the status of the check of its `CHANGING_SERVICE`."""

@@ -94,6 +94,8 @@ class View:
     doubts: dict[str, bool]
     """Whether each front end marks the view as incomplete."""
     ring_size: int
+    readiness: str = ""
+    """The body of /readyz."""
     statuses: dict[str, list[str]] = field(default_factory=dict)
     """The sorted members as `address=status`, by each front end that should list exactly what the native API does."""
     answers: Mapping[str, Answer] = field(default_factory=dict)
@@ -164,13 +166,15 @@ async def read_view(reader: Reader, lookups: dict[str, dict[str, Lookup]]) -> Vi
     native = (await reader.http("/v1/cluster/members")).json()
     members = listed_members(native)
     consul, nomad = await reader.consul("/v1/agent/members"), await reader.http("/v1/agent/members")
+    readiness = await reader.http("/readyz")
     return View(
         id=native["local_id"],
         members=members,
         is_partial=native.get("partial", False),
         is_isolated=native.get("isolated", False),
         missing=native.get("missing", {}),
-        is_ready=(await reader.http("/readyz")).status == HTTPStatus.OK,
+        is_ready=readiness.status == HTTPStatus.OK,
+        readiness=readiness.body.decode(),
         lookups=lookups,
         live_hosts={
             "native": sorted(member.host for member in members.values() if member.status in LIVE),

@@ -17,14 +17,16 @@ The machines are n1, n2, ... at 10.0.0.1, 10.0.0.2, ... Each one registers the s
     cluster.links  unplug, cut, split, block, slow, limit_mtu and heal, which take the names of machines; and loss
     a machine      start, stop, restart, leave, crash, lose, reboot, pause, resume, wipe, renumber, add_sidecar,
                    snapshot, back_up, restore, skip_time, addresses, settings
+    machine.disk   fill, hang and repair
     its users      dig, http, consul, members, statuses, status, is_ready, ring, journal, force_leave
     machine.node   the `shoal.open_node` node, for everything else
 
 Event handlers, host names and mDNS are not simulated. Health checks that dial or run programs always pass.
 `shoal.testing.simulate` is the public interface to all this; see `simulations.scripting`.
 
-Reading order: `links` (network faults), `network` and `sockets` (packets), `host` (one process's view of its machine),
-`loop` (task order and pauses), `front_ends` (HTTP and DNS in memory), `machine`, `cluster` and `formation`.
+Reading order: `links` (network faults), `network` and `sockets` (packets), `disk` (its faults), `host` (one process's
+view of its machine), `loop` (task order and pauses), `front_ends` (HTTP and DNS in memory), `machine`, `cluster` and
+`formation`.
 
 `simulations.histories` builds on this package to run random histories under an oracle.
 """

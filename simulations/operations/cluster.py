@@ -129,6 +129,7 @@ def simulate(
                 finally:
                     for machine in cluster.machines:
                         machine.resume()
+                        machine.disk.repair()
                 nursery.cancel_scope.cancel()
         return result
 

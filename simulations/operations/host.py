@@ -13,6 +13,7 @@ import trio
 
 from shoal.node.runtime.host import Host
 from shoal.node.storage.new_files import JOURNAL_NAME
+from shoal.simulations.operations.disk import Disk
 from shoal.simulations.operations.network import Interface, Network
 from shoal.simulations.operations.sockets import TcpSocket, UdpSocket, VirtualSocket
 
@@ -34,6 +35,7 @@ class VirtualHost(Host):
         """How far the wall clock is ahead."""
         self.skipped_s = 0.0
         """How much longer the machine has been up than the virtual clock says."""
+        self.disk = Disk()
         self._network = network
         self._interface = interface
         self._rng = rng
@@ -56,12 +58,21 @@ class VirtualHost(Host):
         return seeded
 
     async def run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
-        del limiter
         await trio.lowlevel.checkpoint()
+        await self._wait_for_disk(limiter)
         try:
-            return work()
+            with self.disk.in_use():
+                return work()
         finally:
             self._stamp_journal()
+
+    async def _wait_for_disk(self, limiter: trio.CapacityLimiter | None) -> None:
+        """Work takes no time, so a limiter matters only during a hang, and until the work behind it has run."""
+        if limiter is None:
+            await self.disk.wait_until_responsive()
+        elif self.disk.is_hung or limiter.borrowed_tokens:
+            async with limiter:
+                await self.disk.wait_until_responsive()
 
     def _stamp_journal(self) -> None:
         """Replace a modification time that the real kernel has set. The next run reads it as the time of a crash."""

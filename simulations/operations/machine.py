@@ -23,6 +23,7 @@ from shoal.node.runtime.host import running_on
 from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.secret_file import read_admin_token
 from shoal.protocol.security.verifier import is_signed
+from shoal.simulations.operations.disk import Disk
 from shoal.simulations.operations.front_ends import DnsReply, FrontEnds, HttpReply, decode_reply
 from shoal.simulations.operations.host import VirtualHost
 from shoal.simulations.operations.loop import Pause
@@ -83,6 +84,7 @@ class Machine:
         broken_services: The IDs of the instances whose checks fail.
         addresses: Its IP addresses, of which the first has the default route. Only 10.0.0.x is reachable.
         data_dir: The data directory, which moves at a crash or a wipe.
+        disk: The disk that holds it, which can fill up or hang.
         clock_offset_s: How far the wall clock is ahead at the next start.
         exit_error: Why the last process ended by itself, if it did.
         on_start: Callbacks for each new process, as soon as it has a node.
@@ -102,6 +104,7 @@ class Machine:
         self.on_start: list[Callable[[], None]] = []
         self._directories = (directory / f"{name}-{number}" for number in count())
         self.data_dir = next(self._directories)
+        self.disk = Disk()
         self._network = network
         self._nursery = nursery
         self._rng = rng
@@ -168,11 +171,16 @@ class Machine:
         await self._nursery.start(self._run, replace(config, definitions=self.definitions))
 
     async def _run(self, config: Config, task_status: trio.TaskStatus[None]) -> None:
+        # A node opens and closes its files in its main task, and otherwise writes in worker threads.
+        await self.disk.use_in(self._run_process(config, task_status))
+
+    async def _run_process(self, config: Config, task_status: trio.TaskStatus[None]) -> None:
         rng, exited = Random(self._rng.getrandbits(64)), trio.Event()
         host = VirtualHost(self._network, self.interface, rng, self._booted_at, self.data_dir)
         host.clock_offset_s = self.clock_offset_s
         host.skipped_s = self._skipped_s
         host.broken_services = self.broken_services
+        host.disk = self.disk
         services = [] if self.data_dir.exists() else self.services
         try:
             with running_on(host), trio.CancelScope() as scope:
@@ -264,6 +272,7 @@ class Machine:
 
     def wipe(self) -> None:
         """Replace the disk of a stopped machine, so that it starts with a new identity."""
+        self.disk.repair()
         self.data_dir = next(self._directories)
 
     def snapshot(self) -> Path:
