@@ -32,6 +32,7 @@ from shoal.api.http.errors import as_problem
 from shoal.api.http.request import Request
 from shoal.api.http.responses import INTERNAL_ERROR, Problem, Response, StreamingResponse, quote_input
 from shoal.node.runtime.scheduler import Abandoned, Steps, Trigger, cancel_when, run_job, yield_if_busy
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.slot import holding_slot
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.distribution import Distribution
@@ -188,7 +189,7 @@ class HandlerRunner:
             return problem.response(request.path)
         error.add_note(f"while handling {request.method} {quote_input(request.path)}")
         self._supervisor.report(__name__, error)
-        return Problem(500, "INTERNAL", INTERNAL_ERROR).response(request.path)
+        return Problem(500, "INTERNAL", find_shortage(error) or INTERNAL_ERROR).response(request.path)
 
     async def _call_async(self, request: Request, handler: Handler) -> Response:
         async with holding_slot(self._slots):

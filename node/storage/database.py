@@ -35,6 +35,7 @@ from shoal.node.storage.file import draft_of, publish, sync_path
 from shoal.node.storage.lock import DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
 from shoal.node.storage.schema import (
+    LOG_SUFFIX,
     MIGRATIONS,
     ExclusiveConnection,
     check_database,
@@ -45,10 +46,9 @@ from shoal.node.storage.schema import (
     remove_database,
     shrink,
 )
+from shoal.node.storage.snapshot import load_snapshot
 
 DATABASE_NAME = "state.db"
-LOG_SUFFIX = "-wal"
-"""SQLite's name for the file that commits go to first."""
 
 Statement = tuple[str, Sequence[Any]]
 FileNumber = tuple[int, int]
@@ -87,8 +87,6 @@ def _connect_or_copy(path: Path) -> sqlite3.Connection:
     except StoreError:
         if not _lacks_space_for(Path(f"{path}{LOG_SUFFIX}")):
             raise
-    from shoal.node.storage.snapshot import load_snapshot  # few starts need it
-
     copy = load_snapshot(path)
     with store_errors(path, "read"):
         check_database(copy, path)
@@ -304,8 +302,9 @@ class Database:
         paths = (Path(f"{base}{suffix}") for base in bases for suffix in ("", LOG_SUFFIX, "-shm"))
         inherited.disconnect_files({*map(file_number, paths), *self._files.values()})
         closing = threading.Thread(target=self._connection.close, daemon=True)
-        closing.start()
-        closing.join(inherited.WAIT_S)  # it hangs if one of the program's threads held a global mutex of SQLite
+        with suppress(RuntimeError):  # without a thread to spare, the connection stays open
+            closing.start()
+            closing.join(inherited.WAIT_S)  # it hangs if one of the program's threads held a global mutex of SQLite
 
     # --- reading and writing --------------------------------------------------------------------
 

@@ -104,5 +104,5 @@ class DiskWorker:
         # If the whole process was suspended, the write had no chance to finish, and the disk is not to blame.
         self._busy_s += min(now - self._watched_at, 2 * POLL_S)
         self._watched_at = now
-        if self.is_stalled:
+        if self._busy_s >= STALL_S:
             self._on_stall(self._reason)

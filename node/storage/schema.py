@@ -18,6 +18,8 @@ from shoal.node.storage.error import StoreError, describe_damage, store_errors
 
 APPLICATION_ID = 0x53484F41
 """"SHOA" in ASCII: distinguishes this database from another program's."""
+LOG_SUFFIX = "-wal"
+"""SQLite's name for the file that commits go to first."""
 BUSY_TIMEOUT_S = 2.0
 """Another program that reads the database may hold it for a moment."""
 UNUSED_SIZE_MIN = 512 << 10

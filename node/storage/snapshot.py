@@ -25,8 +25,8 @@ from tempfile import NamedTemporaryFile
 from typing import IO, NamedTuple
 
 from shoal.node.process.regular_file import open_file, read_start
-from shoal.node.storage.database import LOG_SUFFIX
 from shoal.node.storage.error import StoreError, store_errors
+from shoal.node.storage.schema import LOG_SUFFIX
 
 ATTEMPTS_MAX = 50
 """The WAL is reset after about 4 MB of commits, so even beside a very busy agent few attempts fail."""

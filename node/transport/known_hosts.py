@@ -89,5 +89,5 @@ def has_link(host: str) -> bool:
         states = psutil.net_if_stats()
         for name, entries in psutil.net_if_addrs().items():
             if name in states and any(entry.address == host for entry in entries):
-                return states[name].isup
+                return bool(states[name].isup)
     return True

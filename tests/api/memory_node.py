@@ -288,6 +288,7 @@ class MemoryNode(Facade):
         datagrams: Any = _Datagrams(member_address(1))
         self.node = node = await startup._make_node(config, state, datagrams, datagrams.address)
         node.history.file = _MemoryJournalFile(node.history.file.path, config.name)
+        node.history._worker.run = lambda work: work()  # `run_now` cannot wait for another task
         states: Any = node.services._states
         states._wait_for = lambda *_: states._write_batch()  # no task runs the writer
         self._now = node.driver.now

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from shoal.node.storage.database import LOG_SUFFIX, FileNumber, file_number
+from shoal.node.storage.database import FileNumber, file_number
 from shoal.node.storage.error import store_errors
 from shoal.node.storage.file import sync_path
-from shoal.node.storage.schema import ExclusiveConnection, disconnect, open_exclusively, remove_database
+from shoal.node.storage.schema import LOG_SUFFIX, ExclusiveConnection, disconnect, open_exclusively, remove_database
 
 _CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
 _PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"

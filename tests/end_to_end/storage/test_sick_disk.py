@@ -1,10 +1,12 @@
 """An agent on a real disk that is full, read-only or hung still drains, registers and serves."""
 
+import shutil
 import signal
 import socket
+import sqlite3
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import dns.message
 import dns.query
@@ -19,6 +21,7 @@ from shoal.simulations.processes.port_block import free_port
 from tests.support.disks import small_disk
 from tests.support.effort import long_cases
 from tests.support.polling import hold_for, wait_until
+from tests.support.programs import running
 
 pytestmark = pytest.mark.end_to_end
 
@@ -204,3 +207,56 @@ def test_offer_is_listed_on_a_full_disk(hosts):
         hosts.wait_resolves(app=True)
         hold_for(10, "it outlasts its TTL", lambda: hosts.resolves("app"))
     hosts.wait_resolves(app=False)
+
+
+@pytest.mark.long
+def test_unsaved_starts_recover_from_a_reserve_that_is_ahead_of_the_clock(hosts):
+    """Both starts then use the same incarnation, as after a clock was set back, or an upgrade from 0.9.0."""
+    sick = hosts.sick
+    sick.send_signal(signal.SIGTERM)
+    sick.wait_end()
+    with closing(sqlite3.connect(sick.data_dir / "state.db")) as database, database:
+        database.execute("UPDATE meta SET value = value + 1000000 WHERE key = 'reserve'")
+    for name, previous in (("first", "none"), ("second", "first"), ("third", "second")):
+        hosts.disk.fill()
+        sick.start()
+        assert hosts.shoal("services", "register", name, "--port", "80").returncode == 1
+        hosts.wait_resolves(web=True, **{name: True, previous: False})
+        hosts.cluster.wait_all_alive()
+        hold_for(5, "it stays alive", lambda: hosts.healthy.sees("sick", "alive"))
+        sick.kill()
+
+
+@pytest.mark.long
+def test_slow_disk_is_not_reported(tmp_path):
+    if not shutil.which("strace"):
+        pytest.skip("strace is not installed")
+    with ExitStack() as stack:
+        cluster = Cluster(tmp_path)
+        stack.callback(cluster.take_down)
+        cluster.start(2)
+        agent = cluster.seed
+        delay = ["-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:delay_exit=2000000"]
+        stack.enter_context(running(["strace", "-f", "-o", "/dev/null", *delay, "-p", str(agent.pid)]))
+        pool = stack.enter_context(ThreadPoolExecutor(100))
+
+        def is_ready_at_once():
+            return agent.client().exchange("GET", "/readyz", {}, None, timeout_s=1.5).status == 200
+
+        commands = (
+            ("maint", "--enable"),
+            ("tags", "--set", "role=db"),
+            ("join-token", "create"),
+            ("token", "create", "--name", "ci", "--scope", "service:read"),
+            ("reload",),
+        )
+        time.sleep(1)
+        replies = pool.map(lambda id: agent.ask("PUT", REGISTRATIONS, body={"name": f"s{id}"}), range(80))
+        results = pool.submit(lambda: [agent.shoal(*words) for words in commands])
+        hold_for(25, "the agent is ready", is_ready_at_once)
+        assert {reply.status for reply in replies} == {200}
+        assert [done.stderr for done in results.result() if done.returncode] == []
+        assert agent.shoal("history").returncode == 0
+        assert agent.shoal("keys", "rotate").returncode == 0
+        assert "cannot" not in agent.messages()
+        assert not cluster.accusations()

@@ -1,0 +1,73 @@
+"""No caller waits for a write that hangs, and the store stays consistent with what its callers were told."""
+
+import pytest
+import trio
+
+from shoal.node.runtime.host import Host, running_on
+from shoal.node.storage.disk_worker import STALL_S, DiskStalled
+from shoal.node.storage.store import Store
+
+
+class SlowHost(Host):
+    """Each write takes `write_s` on Trio's clock."""
+
+    write_s = 0.0
+
+    def uptime_s(self):
+        return trio.current_time()
+
+    async def run_in_thread(self, work, limiter):
+        await trio.sleep(self.write_s)
+        return work()
+
+
+@pytest.fixture
+def store(tmp_path):
+    with Store.open(tmp_path) as opened:
+        yield opened
+
+
+async def fails_to(save, *arguments):
+    with pytest.raises(DiskStalled, match="has not responded"):
+        await save(*arguments)
+
+
+async def test_saves_behind_a_hung_write_fail_and_are_not_written_later(autojump_clock, store):
+    with running_on(host := SlowHost()):
+        host.write_s = 100
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(fails_to, store.save_own_display_name, "hung")
+            await trio.sleep(1)
+            store.put_meta("reserve", 7)
+            nursery.start_soon(fails_to, store.save_seeds, ["behind:1"])
+        assert STALL_S <= trio.current_time() <= STALL_S + 1
+        assert "has not responded" in store.failure
+        await fails_to(store.save_seeds, ["later:1"])
+        await fails_to(store.flush)
+        assert trio.current_time() <= STALL_S + 1
+
+        host.write_s = 0
+        await store.wait_idle()
+        assert not store.failure
+        await store.flush()
+    assert (store.load_own().reserve, store.load_seeds()) == (7, [])
+
+
+async def test_queue_of_slow_writes_is_no_stall(autojump_clock, store):
+    with running_on(host := SlowHost()):
+        host.write_s = STALL_S - 2
+        async with trio.open_nursery() as nursery:
+            for number in range(5):
+                nursery.start_soon(store.save_seeds, [f"a:{number + 1}"])
+                await trio.sleep(3)
+    assert (store.failure_count, store.load_seeds()) == (0, ["a:5"])
+
+
+async def test_suspended_process_does_not_blame_the_disk(autojump_clock, store):
+    with running_on(host := SlowHost()):
+        host.write_s = 10 * STALL_S + 2
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(store.save_seeds, ["a:1"])
+            await trio.sleep(1)
+            autojump_clock.jump(10 * STALL_S)
+    assert store.failure_count == 0
