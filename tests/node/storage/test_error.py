@@ -22,7 +22,7 @@ def failure(path):
 
 
 def use_up_inodes(directory):
-    with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):  # noqa: PT012
+    with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
         for number in range(FILES_MAX):
             (directory / str(number)).touch()
 
