@@ -6,10 +6,13 @@ Read in this order:
     store        the tables, as load and save methods; services, external and tokens add their own
     members      the stored form of the member list, and its clock
     database     transactions and the writer thread; schema has the tables and migrations
+    disk_worker  ends the wait for a disk that hangs
     secret_file  the identity and the admin token; data_files restores lost files
     lock         creating and locking the directory
+    snapshot     reads a database that an agent has locked
     backup       `shoal backup` and `shoal restore`; preview is the dry run of `shoal config check`
+    file_set     writes the files of `shoal init` all or not at all
 
 Any function that touches the data directory can raise StoreError, with a message for the operator. A failed write
-changes nothing.
+changes nothing on disk, unless it failed by hanging.
 """
