@@ -6,7 +6,7 @@ Read in this order:
     store        the tables, as load and save methods; services, external and tokens add their own
     members      the stored form of the member list, and its clock
     database     transactions and the writer thread; schema has the tables and migrations
-    disk_worker  ends the wait for a disk that hangs
+    disk_worker  ends the wait for a disk that hangs; undo reverses a write that ends too late
     secret_file  the identity and the admin token; data_files restores lost files
     lock         creating and locking the directory
     snapshot     reads a database that an agent has locked
@@ -14,5 +14,5 @@ Read in this order:
     file_set     writes the files of `shoal init` all or not at all
 
 Any function that touches the data directory can raise StoreError, with a message for the operator. A failed write
-changes nothing on disk, unless it failed by hanging.
+changes nothing on disk.
 """

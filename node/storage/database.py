@@ -37,7 +37,6 @@ from shoal.node.storage.new_files import NewFiles
 from shoal.node.storage.schema import (
     LOG_SUFFIX,
     MIGRATIONS,
-    ExclusiveConnection,
     check_database,
     connect,
     disconnect,
@@ -47,10 +46,11 @@ from shoal.node.storage.schema import (
     shrink,
 )
 from shoal.node.storage.snapshot import load_snapshot
+from shoal.node.storage.undo import Statement as Statement  # noqa: PLC0414
+from shoal.node.storage.undo import find_undo
 
 DATABASE_NAME = "state.db"
 
-Statement = tuple[str, Sequence[Any]]
 FileNumber = tuple[int, int]
 """Device and inode, which identify a file as long as it is open."""
 
@@ -80,17 +80,17 @@ def _write_probe() -> Statement:
     return write_meta("tried_at", wall_time())
 
 
-def _connect_or_copy(path: Path) -> sqlite3.Connection:
-    """Open a database. SQLite cannot even read it without a WAL, so if that does not fit, copy it into memory."""
+def _connect_or_copy(path: Path) -> tuple[sqlite3.Connection, bool]:
+    """Open a database, and return whether it is a copy in memory. SQLite cannot read the file if no WAL fits."""
     try:
-        return connect(path)
+        return connect(path), False
     except StoreError:
         if not _lacks_space_for(Path(f"{path}{LOG_SUFFIX}")):
             raise
     copy = load_snapshot(path)
     with store_errors(path, "read"):
         check_database(copy, path)
-    return copy
+    return copy, True
 
 
 def _lacks_space_for(file: Path) -> bool:
@@ -112,6 +112,8 @@ class Batch(msgspec.Struct):
     """Whether any of them must survive a power cut."""
     is_checkpointed: bool = False
     """Whether any of them must survive the loss of the WAL."""
+    undo: list[Statement] = msgspec.field(default_factory=list)
+    """What reverses the statements that were not queued, once they are written."""
     is_withdrawn: bool = False
     """Whether it failed because an earlier write hung."""
     done: bool = False
@@ -195,7 +197,9 @@ class Database:
                 new_files.on_locked(path)
                 undo.callback(new_files.remove)
                 remove_database(draft_of(path))  # left by a crash
-            connection = connect(draft_of(path), is_draft=True) if is_draft else _connect_or_copy(path)
+                connection, is_copy = connect(draft_of(path), is_draft=True), False
+            else:
+                connection, is_copy = _connect_or_copy(path)
             undo.callback(disconnect, connection)
             with store_errors(path):
                 is_migrated = connection.execute("PRAGMA user_version").fetchone()[0] < len(MIGRATIONS)
@@ -203,7 +207,6 @@ class Database:
             migrate(connection, path)
             undo.pop_all()
         created = new_files if is_draft else None
-        is_copy = not isinstance(connection, ExclusiveConnection)
         return cls(
             path, lock, connection, is_draft=is_draft, new_files=created, is_migrated=is_migrated, is_copy=is_copy
         )
@@ -332,7 +335,7 @@ class Database:
         Saves that wait for the same commit share a transaction, and fail together.
 
         Raises:
-            StoreError: the statements were not written. After `DiskStalled`, they may still be.
+            StoreError: the statements were not written. After `DiskStalled`, they are undone if the write ends.
         """
         self._worker.require_responsive()
         if statements:
@@ -375,8 +378,16 @@ class Database:
             self._writing = Batch()
             if batch.failure and not self._is_starting:  # during startup the error is fatal instead
                 self._retry(batch)
-        if not self._is_starting:
+        if self._worker.is_stalled and batch.undo and not batch.failure:
+            await self._undo(batch)
+        elif not self._is_starting:
             self._set_failure(batch.failure)
+
+    async def _undo(self, overdue: Batch) -> None:
+        """Reverse the saves in a write whose callers have already failed. Its queued statements stand."""
+        rows = {f"undo:{self.failure_count}:{number}": statement for number, statement in enumerate(overdue.undo)}
+        self._retry(Batch(retried=rows | overdue.retried, is_checkpointed=overdue.is_checkpointed))
+        await self._write(self._waiting)
 
     def _retry(self, failed: Batch) -> None:
         """Put the queued statements of a failed batch ahead of those that are waiting."""
@@ -405,8 +416,7 @@ class Database:
                         self._check_files()
                     self._connection.execute(f"PRAGMA synchronous = {'FULL' if batch.is_synced else 'NORMAL'}")
                     self._connection.execute("BEGIN IMMEDIATE")
-                for query, parameters in batch.statements:
-                    self._connection.execute(query, parameters)
+                self._execute(batch)
                 if not self._is_starting:
                     self._connection.execute("COMMIT")
                     if batch.is_checkpointed:
@@ -421,6 +431,14 @@ class Database:
                 if batch.failure:
                     with suppress(sqlite3.Error):  # SQLite rolls back by itself after some errors
                         self._connection.execute("ROLLBACK")
+
+    def _execute(self, batch: Batch) -> None:
+        is_undoable = batch.is_synced and not self._is_starting
+        queued = set(map(id, batch.retried.values()))
+        for statement in batch.statements:
+            if is_undoable and id(statement) not in queued:
+                batch.undo[:0] = find_undo(self._connection, statement)
+            self._connection.execute(*statement)
 
     async def checkpoint(self) -> None:
         """Copy the WAL into the main file. `close` does that too, but blocks the event loop for the two fsyncs."""

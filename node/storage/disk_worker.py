@@ -41,7 +41,7 @@ class _Job(Generic[T]):
 class DiskWorker:
     """One piece of work at a time, in order. `on_stall` is called once for each that takes too long."""
 
-    def __init__(self, path: Path, on_stall: Callable[[str], None]) -> None:
+    def __init__(self, path: Path, on_stall: Callable[[str], None] = lambda _: None) -> None:
         self.lock = trio.Lock()
         """Held while work runs. Acquiring it directly waits for the disk without a limit."""
         self._reason = f"{path} cannot be written: the disk has not responded for {STALL_S:g} s"

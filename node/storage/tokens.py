@@ -17,12 +17,14 @@ import logging
 import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from hashlib import blake2b
 from pathlib import Path
 
 import trio
 
 from shoal.node.runtime.host import run_in_thread, wall_time
+from shoal.node.storage.disk_worker import DiskWorker
 from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME
 from shoal.node.storage.secret_file import TOKEN_SIZE, make_admin_token, read_admin_token, remove_secret
@@ -83,7 +85,8 @@ class TokenStore:
         self._uses: dict[bytes, float] = {}
         self._used = trio.Event()
         self._lock = trio.Lock()
-        self._files = trio.CapacityLimiter(1)
+        self._files = DiskWorker(self._admin_file)
+        self._thread = trio.CapacityLimiter(1)
         """A private limiter, because Trio's default one may be exhausted."""
 
     # --- finding --------------------------------------------------------------------------------
@@ -184,9 +187,11 @@ class TokenStore:
     async def _remove(self, token: HeldToken) -> None:
         token.is_revoked = True
         with trio.CancelScope(shield=True):
-            if token.stored.name == ADMIN_TOKEN_NAME:
-                await run_in_thread(remove_secret, self._admin_file, limiter=self._files)
-            await self._store.delete_token(token.stored.hash)
+            try:
+                if token.stored.name == ADMIN_TOKEN_NAME:  # the next start would accept the token in the file
+                    await self._files.run(partial(run_in_thread, remove_secret, self._admin_file, limiter=self._thread))
+            finally:
+                await self._store.delete_token(token.stored.hash)
         del self._tokens[token.id]
         self._uses.pop(token.stored.hash, None)
 

@@ -21,8 +21,8 @@ from shoal.protocol.url_mask import mask_url
 
 DEFAULT_URL = "http://127.0.0.1:4646"
 REQUEST_TIMEOUT_S = 10.0
-WRITE_TIMEOUT_FACTOR = 1.5
-"""By default a write gets longer, because an agent waits 10 s for its disk before it says what became of the change."""
+CHANGE_TIMEOUT_S = 15.0
+"""For changes to an agent's services. It waits 10 s for a hung disk before it says that the change is in effect."""
 """The default limit for a whole request, including reading the response."""
 EVENTS_SILENCE_MAX_S = 90.0
 """An event stream counts as broken after this long without data. The agent sends comments as keepalives."""
@@ -50,7 +50,7 @@ class HttpClient:
         self.token_origin = "given with --token"
         """Where the token came from. Error messages put this after "the token"."""
         self.timeout_s = timeout_s or REQUEST_TIMEOUT_S
-        self._write_factor = 1.0 if timeout_s else WRITE_TIMEOUT_FACTOR
+        self._change_timeout_s = timeout_s or CHANGE_TIMEOUT_S
         self.find_certificate: Callable[[], str | None] | None = None
         """Returns the certificate of a local agent at this URL. Without a CA file, only that one is accepted."""
         self._is_token_withheld = False
@@ -92,8 +92,7 @@ class HttpClient:
             UnreachableError: if there is no valid HTTP response in time, or its body exceeds 64 MiB.
             ClientError: if a TLS file is unusable, or the request contains text that cannot be encoded.
         """
-        default_s = self.timeout_s if method in ("GET", "HEAD") else self.timeout_s * self._write_factor
-        deadline = deadline or Deadline(timeout_s or default_s)
+        deadline = deadline or Deadline(timeout_s or self.timeout_s)
         with self._translate_errors(deadline), contextlib.closing(self._connection(deadline)) as connection:
             response = self._request(connection, method, path, params, body)
             return _read_response(response)

@@ -48,8 +48,8 @@ from shoal.node.config.secret_text import guard_path
 
 JOIN_TIMEOUT_S = 30.0
 """A join may need a handshake with each of the given addresses."""
-ROTATE_TIMEOUT_S = 60.0
-"""A rotation waits for all members to confirm the new key."""
+ROTATE_TIMEOUT_S = 180.0
+"""A rotation waits for all members to confirm the new key. On a slow disk, its three steps alone take over a minute."""
 WAIT_S = 60.0
 """The default duration of a blocking query."""
 SEND_TIMEOUT_S = 10.0
@@ -74,7 +74,7 @@ class Client(HttpClient):
     Args:
         url: the agent's address, as `http://host:port` or `https://host:port`.
         token: the API token, if the agent requires one.
-        timeout: the time limit for each whole request, in seconds. The default is 10, and 15 for a write.
+        timeout: the time limit for each whole request, in seconds. The default is 10, or 15 to change a service.
         ca_file: a PEM file of CA certificates to trust instead of the system's.
         client_cert: a PEM certificate to present, if the agent requires one.
         client_key: its private key, if that is in a separate file.
@@ -272,7 +272,13 @@ class Client(HttpClient):
     def set_maintenance(self, enabled: bool, reason: str = "") -> answers.MaintenanceAnswer:
         """Turn maintenance mode on or off. While it is on, all of the agent's services are critical."""
         body = {"enabled": enabled, "reason": reason}
-        return self.request("PUT", "/v1/cluster/maintenance", body=body, answer=answers.MaintenanceAnswer)
+        return self.request(
+            "PUT",
+            "/v1/cluster/maintenance",
+            body=body,
+            answer=answers.MaintenanceAnswer,
+            timeout_s=self._change_timeout_s,
+        )
 
     def health(self) -> answers.HealthAnswer:
         """Return whether the agent is ready: it has joined, is not leaving, and can write to its disk."""
@@ -379,23 +385,29 @@ class Client(HttpClient):
     def _register(self, name: str, port: int, fields: Mapping[str, object]) -> answers.RegistrationAnswer:
         """Register a service, and leave the warnings to a caller that may be in another thread."""
         body = as_definition(name, port, fields)
-        return self.request("PUT", "/v1/cluster/registrations", body=body, answer=answers.RegistrationAnswer)
+        return self.request(
+            "PUT",
+            "/v1/cluster/registrations",
+            body=body,
+            answer=answers.RegistrationAnswer,
+            timeout_s=self._change_timeout_s,
+        )
 
     def deregister(self, service_id: str) -> answers.DeregistrationAnswer:
         """Remove a service and its checks from the agent. An unknown ID is an error."""
         path = f"/v1/cluster/registrations/{segment(service_id)}"
-        return self.request("DELETE", path, answer=answers.DeregistrationAnswer)
+        return self.request("DELETE", path, answer=answers.DeregistrationAnswer, timeout_s=self._change_timeout_s)
 
     def retire_service(self, service: str) -> answers.RetiredServiceAnswer:
         """Retire a lost service, without removing any instance. A service that is not lost is an error."""
         path = f"/v1/cluster/lost-services/{segment(service)}"
-        return self.request("DELETE", path, answer=answers.RetiredServiceAnswer)
+        return self.request("DELETE", path, answer=answers.RetiredServiceAnswer, timeout_s=self._change_timeout_s)
 
     def set_service_maintenance(self, service_id: str, enabled: bool, reason: str = "") -> answers.RegistrationAnswer:
         """Turn maintenance mode on or off for one of the agent's services."""
         path = f"/v1/cluster/maintenance/{segment(service_id)}"
         body = {"enabled": enabled, "reason": reason}
-        return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer)
+        return self.request("PUT", path, body=body, answer=answers.RegistrationAnswer, timeout_s=self._change_timeout_s)
 
     def heartbeat(self, service_id: str, status: str = "passing", output: str = "") -> answers.RegistrationAnswer:
         """Report "passing", "warning" or "critical" to the TTL checks of one of the agent's services."""

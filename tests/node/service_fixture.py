@@ -89,6 +89,7 @@ class ServiceFixture:
         registry = await open_services(config, self.store, Random(1), self.unix_time)
         registry._publisher.publish = self.publish
         self.published.clear()
+        registry.publish_all()
         self._scope = trio.CancelScope()
         self._nursery.start_soon(self._run, registry, self._scope)
         return registry

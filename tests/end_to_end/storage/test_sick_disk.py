@@ -257,6 +257,6 @@ def test_slow_disk_is_not_reported(tmp_path):
         assert {reply.status for reply in replies} == {200}
         assert [done.stderr for done in results.result() if done.returncode] == []
         assert agent.shoal("history").returncode == 0
-        assert agent.shoal("keys", "rotate").returncode == 0
+        agent.client().rotate()
         assert "cannot" not in agent.messages()
         assert not cluster.accusations()

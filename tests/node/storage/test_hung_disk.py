@@ -1,11 +1,15 @@
 """No caller waits for a write that hangs, and the store stays consistent with what its callers were told."""
 
+import os
+
 import pytest
 import trio
 
 from shoal.node.runtime.host import Host, running_on
 from shoal.node.storage.disk_worker import STALL_S, DiskStalled
+from shoal.node.storage.error import StoreError
 from shoal.node.storage.store import Store
+from shoal.node.storage.tokens import open_tokens
 
 
 class SlowHost(Host):
@@ -48,9 +52,44 @@ async def test_saves_behind_a_hung_write_fail_and_are_not_written_later(autojump
 
         host.write_s = 0
         await store.wait_idle()
+        assert store.load_display_name() is None
         assert not store.failure
         await store.flush()
     assert (store.load_own().reserve, store.load_seeds()) == (7, [])
+
+
+async def test_hung_write_is_undone_when_it_ends_but_its_queued_changes_stand(autojump_clock, store):
+    with running_on(host := SlowHost()):
+        await store.save_seeds(["a:1", "b:1"])
+        await store.save_own_display_name("before")
+        host.write_s = 100
+        store.put_meta("reserve", 7)
+        async with trio.open_nursery() as nursery, store._save_lock:
+            nursery.start_soon(fails_to, store.save_seeds, ["c:1"])
+            nursery.start_soon(fails_to, store.save_own_display_name, "hung")
+            await trio.sleep(1)
+        host.write_s = 0
+        await store.wait_idle()
+    assert (store.load_seeds(), store.load_display_name(), store.load_own().reserve) == (["a:1", "b:1"], "before", 7)
+
+
+async def test_revocations_end_and_take_effect_while_the_disk_hangs(autojump_clock, store):
+    with running_on(host := SlowHost()):
+        tokens = await open_tokens(store.path.parent, store, os.urandom)
+        [admin] = tokens.list()
+        _, other = await tokens.create("other", ["admin"], None)
+        await tokens.create("kept", ["admin"], None)
+        host.write_s = 100
+        for token in (admin, other):
+            with pytest.raises(StoreError, match="is revoked"):
+                await tokens.revoke(token.id)
+            assert not tokens.is_valid(token.id)
+        assert trio.current_time() < 3 * STALL_S
+        host.write_s = 0
+        await trio.sleep(200)
+        await store.flush()
+    assert [token.name for token in store.load_tokens()] == ["kept"]
+    assert not (store.path.parent / "admin.token").exists()
 
 
 async def test_queue_of_slow_writes_is_no_stall(autojump_clock, store):
