@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from shoal.api.http.responses import INTERNAL_ERROR
 from shoal.client.http import Client
 from shoal.simulations.processes.cluster import Cluster
 from tests.support.consul_cluster import CONSUL
@@ -114,7 +113,7 @@ def test_failed_request_is_logged_as_a_shortage(cluster):
         limits = resource.prlimit(agent.pid, resource.RLIMIT_NOFILE)
         resource.prlimit(agent.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
         connection.request("GET", "/ui/")
-        assert connection.getresponse().read().decode().strip() == INTERNAL_ERROR
+        assert "run out of file descriptors" in connection.getresponse().read().decode()
     wait_until("the log names the shortage", lambda: "run out of file descriptors" in agent.messages())
 
 
