@@ -13,6 +13,7 @@ from typing import Any
 SCHEMAS = Path(__file__).parents[1] / "tests" / "deploy" / "schemas"
 DEFINITIONS = "kubernetes_validate/kubernetes-json-schema/v1.36.0-local-strict/_definitions.json"
 KINDS = {
+    "DaemonSet": "io.k8s.api.apps.v1.DaemonSet",
     "PodDisruptionBudget": "io.k8s.api.policy.v1.PodDisruptionBudget",
     "Service": "io.k8s.api.core.v1.Service",
     "StatefulSet": "io.k8s.api.apps.v1.StatefulSet",

@@ -7,15 +7,17 @@ metadata:
     app.kubernetes.io/name: shoal
 spec:
   podSelector:
-    matchLabels:
-      app.kubernetes.io/name: shoal
+    matchLabels: {} # Kustomize adds an overlay's labels only if this field exists
+    matchExpressions:
+      - {key: app.kubernetes.io/name, operator: In, values: [shoal, shoal-node]}
   policyTypes: [Ingress]
   ingress:
     # Gossip needs both protocols. Add an ipBlock for members outside Kubernetes.
     - from:
         - podSelector:
-            matchLabels:
-              app.kubernetes.io/name: shoal
+            matchLabels: {}
+            matchExpressions:
+              - {key: app.kubernetes.io/name, operator: In, values: [shoal, shoal-node]}
       ports:
         - {port: 7946, protocol: TCP}
         - {port: 7946, protocol: UDP}

@@ -1,5 +1,6 @@
-# For registrations and heartbeats, which must all reach the same pod. This address outlives the pod, whereas DNS caches
-# keep shoal-0.shoal pointing at a pod that has been replaced.
+# For clients that register only once, so that all their heartbeats must reach the same pod. Their services are out of
+# lookups while that pod's node is down. This address outlives the pod, whereas DNS caches keep shoal-0.shoal pointing
+# at a pod that has been replaced.
 apiVersion: v1
 kind: Service
 metadata:

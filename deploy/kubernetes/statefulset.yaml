@@ -23,7 +23,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 20 # includes the preStop pause
+      terminationGracePeriodSeconds: 35 # includes the preStop pause
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -106,11 +106,11 @@ spec:
               containerPort: 4646
               protocol: TCP
           # Kubernetes stops a pod and removes it from the Services at the same time. The pause keeps the agent serving
-          # until every node has stopped sending it new connections.
+          # until its clients have moved and the TTLs of their old instances have expired. A stopped agent expires none.
           lifecycle:
             preStop:
               exec:
-                command: [sleep, "5"]
+                command: [sleep, "20"]
           startupProbe:
             httpGet:
               path: /livez

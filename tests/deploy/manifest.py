@@ -2,6 +2,8 @@
 
 import json
 import re
+from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +15,11 @@ from tests.support import ROOT
 DEPLOY = ROOT / "deploy"
 SCHEMAS = Path(__file__).parent / "schemas"
 KUBERNETES = DEPLOY / "kubernetes"
+COMPONENT = KUBERNETES / "node-agents"
 SETTINGS = "shoal-settings"
+NODE_AGENT = "shoal-node"
+"""The name of the component's DaemonSet, and of its Service."""
+WORKLOADS = {"StatefulSet": "shoal", "DaemonSet": NODE_AGENT}
 
 
 def read_yaml(file: Path) -> Any:
@@ -30,21 +36,49 @@ def find_errors(schema_name: str, document: Any) -> list[str]:
     return [f"{'/'.join(map(str, error.instance_path))}: {error.message}" for error in validator.iter_errors(document)]
 
 
+def read_objects(folder: Path) -> Iterator[dict[str, Any]]:
+    """Yield the objects that the base or the component lists."""
+    for file in read_yaml(folder / "kustomization.yaml")["resources"]:
+        yield read_yaml(folder / file)
+
+
 def read_kind(kind: str, name: str = "shoal") -> dict[str, Any]:
-    """Return an object of deploy/kubernetes."""
-    objects = (read_yaml(KUBERNETES / file) for file in read_yaml(KUBERNETES / "kustomization.yaml")["resources"])
-    (found,) = (one for one in objects if (one["kind"], one["metadata"]["name"]) == (kind, name))
-    return dict(found)
+    """Return an object of deploy/kubernetes or of its component."""
+    objects = chain(read_objects(KUBERNETES), read_objects(COMPONENT))
+    return next(one for one in objects if (one["kind"], one["metadata"]["name"]) == (kind, name))
 
 
-def pod_container() -> dict[str, Any]:
-    """Return the container of the StatefulSet's pods."""
-    (container,) = read_kind("StatefulSet")["spec"]["template"]["spec"]["containers"]
+def pod_template(kind: str = "StatefulSet") -> dict[str, Any]:
+    """Return the pod template of the StatefulSet or the DaemonSet."""
+    return dict(read_kind(kind, WORKLOADS[kind])["spec"]["template"])
+
+
+def pod_container(kind: str = "StatefulSet") -> dict[str, Any]:
+    """Return the container of the StatefulSet's or the DaemonSet's pods."""
+    (container,) = pod_template(kind)["spec"]["containers"]
     return dict(container)
 
 
+def pause_s(kind: str) -> int:
+    """Return how long a pod keeps serving after Kubernetes has begun to stop it."""
+    _, seconds = pod_container(kind)["lifecycle"]["preStop"]["exec"]["command"]
+    return int(seconds)
+
+
+def is_selected(selector: dict[str, Any], labels: dict[str, str]) -> bool:
+    """Return whether a label selector matches. Of the operators of `matchExpressions`, only `In` is supported."""
+    expressions = selector.get("matchExpressions", ())
+    assert all(one["operator"] == "In" for one in expressions)
+    has_labels = selector.get("matchLabels", {}).items() <= labels.items()
+    return has_labels and all(labels.get(one["key"]) in one["values"] for one in expressions)
+
+
 def pod_environ(
-    name: str, namespace: str = "default", ip: str = "127.0.0.1", settings: dict[str, str] | None = None
+    name: str,
+    namespace: str = "default",
+    ip: str = "127.0.0.1",
+    settings: dict[str, str] | None = None,
+    kind: str = "StatefulSet",
 ) -> dict[str, str]:
     """Return the variables of a pod's container, given the data of the operator's ConfigMap `shoal-settings`.
 
@@ -52,9 +86,9 @@ def pod_environ(
     last value of a variable wins. In `env`, `$(NAME)` is the value so far, and stays as written if there is none.
     """
     fields = {"metadata.name": name, "metadata.namespace": namespace, "status.podIP": ip}
-    for key, value in read_kind("StatefulSet")["spec"]["template"]["metadata"]["annotations"].items():
+    for key, value in pod_template(kind)["metadata"]["annotations"].items():
         fields[f"metadata.annotations['{key}']"] = value
-    container = pod_container()
+    container = pod_container(kind)
     environ: dict[str, str] = {}
     for source in container["envFrom"]:
         config_map = source["configMapRef"]["name"]

@@ -38,3 +38,9 @@ class Manual:
                 found.append(re.sub(r"^    (\$ )?", "", element["indented"], flags=re.MULTILINE))
         assert found, f"{page} has no {language} block under {heading!r}"
         return found
+
+
+def client_recipe(service: str = "shoal-http") -> str:
+    """Return the Kubernetes guide's script for a replica of `worker`, which sends its requests to the given Service."""
+    (script,) = Manual().blocks("deploy/README.md", "Register a service")
+    return script.replace("http://shoal-http:", f"http://{service}:")

@@ -68,7 +68,9 @@ def status(url: object, method: str, path: str, headers: dict[str, str]) -> int:
 
 
 @pytest.mark.parametrize("address", ["10.96.0.7", "fd00::7"])
-@pytest.mark.parametrize("service", ["shoal", "shoal-http", "shoal-consul-http", "shoal-0", "shoal-join", "shoal-port"])
+@pytest.mark.parametrize(
+    "service", ["shoal", "shoal-http", "shoal-node", "shoal-consul-http", "shoal-0", "shoal-join", "shoal-port"]
+)
 def test_service_links_change_no_setting(service: str, address: str) -> None:
     environ = {"HOME": "/data", **pod_environ("shoal-0")}
     assert load_config({}, environ | service_links(service, address)) == load_config({}, environ)

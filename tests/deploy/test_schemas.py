@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.deploy.manifest import DEPLOY, SCHEMAS, find_errors, read_kind, read_yaml
+from tests.deploy.manifest import COMPONENT, DEPLOY, SCHEMAS, find_errors, read_kind, read_objects, read_yaml
 
 LISTED = dict(re.findall(r"^\| (\S+\.json) \| ([0-9a-f]{64}) \|", (SCHEMAS / "README.md").read_text(), re.MULTILINE))
 
@@ -34,6 +34,11 @@ BREAKS: dict[str, tuple[str, Callable[[dict[str, Any]], object]]] = {
 @pytest.mark.parametrize("kind", ["StatefulSet", "Service", "PodDisruptionBudget"])
 def test_objects_match_the_kubernetes_schema(kind: str) -> None:
     assert find_errors("kubernetes.json", read_kind(kind)) == []
+
+
+def test_objects_of_the_component_match_the_kubernetes_schema() -> None:
+    errors = {one["kind"]: find_errors("kubernetes.json", one) for one in read_objects(COMPONENT)}
+    assert errors == {"DaemonSet": [], "Service": []}
 
 
 @pytest.mark.parametrize(("kind", "change"), BREAKS.values(), ids=BREAKS)

@@ -1,8 +1,9 @@
-"""Runs in a pod: sends the heartbeats of `worker`, and keeps looking it up on new connections, without retries.
+"""Runs in a pod: keeps looking up `worker` on new connections, without retries.
 
-    python3 client.py LOOKUP_URL HEARTBEAT_URL
+    python3 client.py LOOKUP_URL REPLICAS [HEARTBEAT_URL]
 
-Prints one line for each lookup, which is `ok` if the instance is passing.
+Prints one line for each lookup, which is `ok` if that many replicas are passing. With HEARTBEAT_URL, it also sends the
+heartbeats of the instance `worker`, and never registers it again.
 """
 
 import json
@@ -31,17 +32,20 @@ def send_heartbeats(url):
         time.sleep(HEARTBEAT_EVERY_S)
 
 
-def look_up(url):
+def look_up(url, replicas):
     try:
-        return "ok" if call("GET", f"{url}/v1/cluster/services/worker?passing")["instances"] else "no instance"
+        instances = call("GET", f"{url}/v1/cluster/services/worker?passing")["instances"]
     except OSError as error:
         return repr(error)
+    addresses = {one["address"] for one in instances}
+    return "ok" if len(addresses) == replicas else f"{len(addresses)} replicas"
 
 
-def main(lookup_url, heartbeat_url):
-    threading.Thread(target=send_heartbeats, args=(heartbeat_url,), daemon=True).start()
+def main(lookup_url, replicas, heartbeat_url=None):
+    if heartbeat_url:
+        threading.Thread(target=send_heartbeats, args=(heartbeat_url,), daemon=True).start()
     for _ in range(LOOKUPS_MAX):
-        sys.stdout.write(f"{look_up(lookup_url)}\n")
+        sys.stdout.write(f"{look_up(lookup_url, int(replicas))}\n")
         time.sleep(LOOKUP_EVERY_S)
 
 

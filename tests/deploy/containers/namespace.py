@@ -2,15 +2,17 @@
 
 import json
 import shutil
+from collections import Counter
 from contextlib import contextmanager
 from dataclasses import replace
 
 from tests.deploy.containers.sandbox import HERE
-from tests.deploy.manifest import DEPLOY, pod_container, read_kind
-from tests.deploy.manual import Manual
+from tests.deploy.manifest import DEPLOY, NODE_AGENT, pod_container, pod_template
+from tests.deploy.manual import Manual, client_recipe
 from tests.support.polling import wait_until
 
 PODS = ("shoal-0", "shoal-1", "shoal-2")
+REPLICAS = 2
 TIMEOUT_S = 180.0
 
 
@@ -50,6 +52,15 @@ class Namespace:
     def ready_pods(self):
         return {name for name, pod in self.get("pods").items() if _is_ready(pod)}
 
+    def node_agents(self):
+        """Return the names of the DaemonSet's pods, including any that are stopping."""
+        return tuple(self.get(f"pods --selector app.kubernetes.io/name={NODE_AGENT}"))
+
+    def endpoints(self, service):
+        """Return the names of the pods that a Service selects."""
+        slices = self.get(f"endpointslices --selector kubernetes.io/service-name={service}").values()
+        return {endpoint["targetRef"]["name"] for one in slices for endpoint in one["endpoints"] or ()}
+
     def address_of(self, pod):
         return self.get("pods")[pod]["status"]["podIP"]
 
@@ -66,6 +77,13 @@ class Namespace:
         members = self.shoal(pod, "members")
         return {one["name"]: one["id"] for one in members if one["status"] == "alive"}
 
+    def wait_for_node_agent(self):
+        """Wait until the only node has one agent, which has formed a cluster with the seeds. Return its name."""
+        self.wait("the node has one agent", lambda: len(self.node_agents()) == 1)
+        (name,) = self.node_agents()
+        self.wait_for_cluster((*PODS, name))
+        return name
+
     def wait_for_cluster(self, pods=PODS):
         """Wait until the pods are ready and healthy, and list exactly each other. Return their IDs by name."""
         self.wait("the pods are ready", lambda: self.ready_pods() >= set(pods))
@@ -78,7 +96,7 @@ class Namespace:
         try:
             wait_until(what, condition, TIMEOUT_S, poll_max_s=2.0)
         except Exception as error:
-            report = "kubectl get pods -o wide; kubectl logs --prefix --tail 15 -l app.kubernetes.io/name=shoal"
+            report = "kubectl get pods -o wide; kubectl logs --prefix --tail 15 -l app.kubernetes.io/name"
             error.add_note(self.shell.attempt(report).stdout)
             raise
 
@@ -92,28 +110,42 @@ class Namespace:
             yield lambda script: self.run(exports + script)
 
     def start_app(self):
-        """Start the pod `app`, which has the label and the secret that the guide gives clients."""
-        container = {
-            "name": "app",
-            "image": "shoal",
-            "imagePullPolicy": "Never",
-            "command": ["sleep", "infinity"],
-            "envFrom": [{"secretRef": {"name": "shoal-app"}}],
-            "securityContext": pod_container()["securityContext"],
-        }
-        spec = {
-            "containers": [container],
-            "securityContext": read_kind("StatefulSet")["spec"]["template"]["spec"]["securityContext"],
-            "terminationGracePeriodSeconds": 1,
-        }
-        metadata = {"name": "app", "labels": {"shoal-client": "true"}}
-        self.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+        """Start the pod `app`, an idle client."""
+        template = _client_template("app", ["sleep", "infinity"], grace_s=1)
+        self.apply({"apiVersion": "v1", "kind": "Pod"} | template)
         self.wait("the app runs", lambda: "app" in self.ready_pods())
 
-    def poll_from_app(self, lookup_url, heartbeat_url, log):
-        """Run `client.py` in the pod `app` for the duration of a block."""
-        command = f"kubectl exec --stdin app -- python3 -u - {lookup_url} {heartbeat_url} < '{HERE}/client.py'"
-        return self.shell.background(command, log)
+    def start_workers(self, service):
+        """Start the Deployment `worker`, whose replicas run the guide's script against a Service."""
+        template = _client_template("worker", ["sh", "-c", client_recipe(service)], grace_s=30)
+        spec = {"replicas": REPLICAS, "selector": {"matchLabels": {"app": "worker"}}, "template": template}
+        self.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "worker"}, "spec": spec})
+        self.run("kubectl rollout status deployment/worker")
+        self.wait_for_workers()
+
+    def wait_for_workers(self):
+        """Wait until every seed lists each replica as passing, under its pod's name and address, and no other."""
+
+        def is_listed(seed):
+            pods = self.get("pods --selector app=worker")
+            wanted = {(name, pod["status"].get("podIP")) for name, pod in pods.items()}
+            return {(one["id"], one["address"]) for one in self.shoal(seed, "services worker --passing")} == wanted
+
+        self.wait("the workers are listed", lambda: all(map(is_listed, PODS)))
+
+    @contextmanager
+    def every_lookup_passing(self, lookup_url, replicas=REPLICAS, heartbeat_url=""):
+        """Run `client.py` in the pod `app` for the duration of a block, and check that no lookup lacked a replica."""
+        arguments = f"{lookup_url} {replicas} {heartbeat_url}"
+        command = f"kubectl exec --stdin app -- python3 -u - {arguments} < '{HERE}/client.py'"
+        log = self.directory / "client.log"
+        with self.shell.background(command, log) as client:
+            self.wait("the client polls", log.read_text)
+            yield
+            assert client.poll() is None
+        lookups = Counter(log.read_text().splitlines())
+        print("lookups:", lookups)  # noqa: T201
+        assert list(lookups) == ["ok"]
 
     def scraped_pods(self):
         """Return the names of the pods that Prometheus scrapes successfully."""
@@ -121,6 +153,27 @@ class Namespace:
         response = self.run(f"curl --silent --fail http://{self.address_of(prometheus)}:9090/api/v1/targets")
         targets = json.loads(response)["data"]["activeTargets"]
         return tuple(sorted(one["labels"]["node"] for one in targets if one["health"] == "up"))
+
+
+def _client_template(name, command, grace_s):
+    """Return a pod that has what the guide asks of a client."""
+    container = {
+        "name": name,
+        "image": "shoal",
+        "imagePullPolicy": "Never",
+        "command": command,
+        "envFrom": [{"secretRef": {"name": "shoal-app"}}],
+        "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
+        "volumeMounts": [{"name": "scratch", "mountPath": "/tmp"}],
+        "securityContext": pod_container()["securityContext"],
+    }
+    spec = {
+        "containers": [container],
+        "volumes": [{"name": "scratch", "emptyDir": {}}],
+        "securityContext": pod_template()["spec"]["securityContext"],
+        "terminationGracePeriodSeconds": grace_s,
+    }
+    return {"metadata": {"name": name, "labels": {"app": name, "shoal-client": "true"}}, "spec": spec}
 
 
 def _is_ready(pod):

@@ -1,6 +1,7 @@
 """Runs inside the sandbox in place of two controllers: a volume provisioner, and a plugin that enforces NetworkPolicy.
 
-The second understands ingress rules with `matchLabels` and numbered ports, and raises an error for anything else.
+The second understands ingress rules with `matchLabels`, the operator `In` and numbered ports, and raises an
+error for anything else.
 """
 
 import json
@@ -38,13 +39,20 @@ def provision(claim):
     call("/api/v1/persistentvolumes", {"metadata": {"name": metadata["uid"]}, "spec": spec})
 
 
+def is_selected(selector, labels):
+    expressions = selector.get("matchExpressions", ())
+    assert all(one["operator"] == "In" for one in expressions)
+    has_labels = selector.get("matchLabels", {}).items() <= labels.items()
+    return has_labels and all(labels.get(one["key"]) in one["values"] for one in expressions)
+
+
 def select(pods, policy, selector):
     """Return the addresses of the pods that match one of a policy's selectors."""
     return [
         pod["status"]["podIP"]
         for pod in pods
         if pod["metadata"]["namespace"] == policy["metadata"]["namespace"]
-        and selector["matchLabels"].items() <= pod["metadata"].get("labels", {}).items()
+        and is_selected(selector, pod["metadata"].get("labels", {}))
     ]
 
 

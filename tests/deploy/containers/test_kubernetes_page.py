@@ -3,7 +3,8 @@
 import json
 import re
 import time
-from collections import Counter
+from contextlib import contextmanager
+from datetime import datetime
 from itertools import count
 
 import pytest
@@ -13,13 +14,16 @@ from tests.deploy.containers import programs
 from tests.deploy.containers.images import BASE
 from tests.deploy.containers.namespace import PODS, Namespace, guide
 from tests.deploy.containers.sandbox import open_sandbox
-from tests.deploy.manifest import DEPLOY, KUBERNETES, SETTINGS, pod_environ, read_yaml
+from tests.deploy.manifest import DEPLOY, KUBERNETES, NODE_AGENT, SETTINGS, pod_environ, pod_template, read_yaml
+from tests.deploy.manual import Manual
 from tests.support.environment import export
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 OLD_VERSIONS = releases_since("0.7.0")
 DNS_CACHE_S = 30
+HTTP_URL = "http://shoal-http:4646"
+NODE_URL = f"http://{NODE_AGENT}:4646"
 NUMBERS = count(1)
 
 
@@ -56,32 +60,52 @@ def install_until(namespace, command):
     namespace.run(install[: install.index(command)])
 
 
-def test_guide_from_install_to_uninstall(namespace):
-    namespace.run(*guide("Kubernetes"))
-    ids = namespace.wait_for_cluster()
+def connect_clients_and_monitor(namespace):
     namespace.run(*guide("Restrict access"))
-
-    _, _, create_token, example = guide("Connect clients")
+    _, _, create_token = guide("Connect clients")
     with namespace.forwarded() as run:
         run(create_token)
         run(*guide("Monitor the pods"))
     namespace.start_app()
-    namespace.wait("Prometheus scrapes every pod", lambda: namespace.scraped_pods() == PODS)
-    assert "worker" in namespace.run("kubectl exec --stdin app -- sh -e", example)
 
+
+def uninstall(namespace, lookup_url):
+    """Check that the policy shuts out a client without the label, and that the guide's commands remove everything."""
+    lookup = f"kubectl exec app -- shoal services --http {lookup_url}"
+    namespace.run(lookup)
+    namespace.run("kubectl label pod app shoal-client-")
+    namespace.wait("the policy shuts the app out", lambda: namespace.shell.attempt(lookup).returncode)
+
+    namespace.run("kubectl delete deployment/worker")
+    namespace.run(*guide("Uninstall"))
+    kinds = "all,secrets,configmaps,persistentvolumeclaims,networkpolicies,poddisruptionbudgets"
+    namespace.wait("nothing is left", lambda: set(namespace.get(kinds)) == {"app", "kube-root-ca.crt"})
+
+
+@contextmanager
+def client_of_0_9_0(namespace):
+    """Register once as the guide of 0.9.0 did, and check that the instance is in every lookup during a block."""
+    *_, example = Manual(commit_of("0.9.0")).blocks("deploy/README.md", "Connect clients")
+    assert "worker" in namespace.run("kubectl exec --stdin app -- sh -e", example)
     _, heartbeat_url, lookup_url = re.findall(r"--http (\S+)", example)
-    log = namespace.directory / "client.log"
-    with namespace.poll_from_app(lookup_url, heartbeat_url, log) as client:
-        namespace.wait("the client polls", log.read_text)
-        namespace.run("".join(guide("Update the pods")))
+    with namespace.every_lookup_passing(lookup_url, 1, heartbeat_url):
+        yield
+
+
+def test_guide_from_install_to_uninstall(namespace):
+    namespace.run(*guide("Kubernetes"))
+    ids = namespace.wait_for_cluster()
+    connect_clients_and_monitor(namespace)
+    namespace.start_workers("shoal-http")
+    namespace.wait("Prometheus scrapes every pod", lambda: namespace.scraped_pods() == PODS)
+
+    apply, restart, _ = guide("Update the pods")
+    with namespace.every_lookup_passing(HTTP_URL):
+        namespace.run(apply + restart)
         time.sleep(2 * DNS_CACHE_S)  # a TTL would expire in this time, and a rotation needs it
         assert namespace.wait_for_cluster() == ids
         rotate_key_and_replace_volume(namespace, ids)
         scale_down_and_up(namespace)
-        assert client.poll() is None
-    lookups = Counter(log.read_text().splitlines())
-    print("lookups:", lookups)  # noqa: T201
-    assert list(lookups) == ["ok"]
 
     ids = namespace.wait_for_cluster()
     # kubectl waits for one pod after another, and would wait forever for one that has already been replaced.
@@ -89,13 +113,91 @@ def test_guide_from_install_to_uninstall(namespace):
     assert namespace.wait_for_cluster() == ids
     namespace.wait("Prometheus scrapes the new pods", lambda: namespace.scraped_pods() == PODS)
 
-    namespace.run("kubectl label pod app shoal-client-")
-    lookup = f"kubectl exec app -- shoal services --http {lookup_url}"
-    namespace.wait("the policy shuts the app out", lambda: namespace.shell.attempt(lookup).returncode)
+    namespace.wait_for_workers()
+    uninstall(namespace, HTTP_URL)
 
-    namespace.run(*guide("Uninstall"))
-    kinds = "all,secrets,configmaps,persistentvolumeclaims,networkpolicies,poddisruptionbudgets"
-    namespace.wait("nothing is left", lambda: set(namespace.get(kinds)) == {"app", "kube-root-ca.crt"})
+
+def test_guide_with_node_agents(namespace):
+    namespace.run(*guide("Kubernetes"))
+    namespace.wait_for_cluster()
+    connect_clients_and_monitor(namespace)
+    namespace.run(*guide("Run an agent on each node"))
+    first = namespace.wait_for_node_agent()
+    namespace.start_workers(NODE_AGENT)
+    assert namespace.endpoints(NODE_AGENT) == {first}
+    assert namespace.endpoints("shoal") == namespace.endpoints("shoal-http") == set(PODS)
+    assert namespace.get("poddisruptionbudgets")["shoal"]["status"]["expectedPods"] == len(PODS)
+
+    apply, restart_seeds, _ = guide("Update the pods")
+    with namespace.every_lookup_passing(NODE_URL):
+        namespace.run(apply + restart_seeds)
+        namespace.wait("Prometheus scrapes every pod", lambda: namespace.scraped_pods() == (*PODS, first))
+        second = rotate_key_and_replace_node_agent(namespace, first)
+    namespace.wait("Prometheus scrapes the new agent", lambda: namespace.scraped_pods() == (*PODS, second))
+
+    # The kubelet restarts a container in the same pod, as after a failed liveness probe. The agent has left by then.
+    ids = namespace.live_members(second)
+    namespace.run(f"kubectl exec {second} -- sh -c 'kill 1'")
+    namespace.run(
+        f"kubectl wait pod/{second} --timeout=2m --for=jsonpath={{.status.containerStatuses[0].restartCount}}=1"
+    )
+    assert namespace.wait_for_cluster((*PODS, second)) == ids
+    namespace.wait_for_workers()
+
+    # A replica that stops deregisters, so it leaves no critical instance behind.
+    namespace.run("kubectl scale deployment/worker --replicas=1")
+    namespace.wait("one replica is left", lambda: len(namespace.get("pods --selector app=worker")) == 1)
+    assert len(namespace.shoal(second, "services worker")) == 1
+
+    uninstall(namespace, NODE_URL)
+
+
+def rotate_key_and_replace_node_agent(namespace, old):
+    """A new agent starts before the secret has the new key, so the old one must keep serving. Return its successor."""
+    rotate, update_secret, _ = guide("Rotate the key in Kubernetes")
+    *_, restart = guide("Update the pods")
+    namespace.wait("shoal-0 can rotate the key", lambda: age_s(namespace, "shoal-0") > 75)
+    with namespace.forwarded() as run:
+        run(rotate)
+    namespace.run(restart.splitlines()[0])
+    namespace.wait("a second agent starts", lambda: len(namespace.node_agents()) == 2)
+    (rejected,) = set(namespace.node_agents()) - {old}
+    logs = f"kubectl logs {rejected}"
+    namespace.wait("the log says what to do", lambda: "delete its pod" in namespace.shell.attempt(logs).stdout)
+    assert namespace.ready_pods() & {old, rejected} == {old}
+
+    namespace.run(update_secret + restart)
+    new = namespace.wait_for_node_agent()
+    assert new not in (old, rejected)
+    return new
+
+
+def age_s(namespace, pod):
+    created_at = datetime.fromisoformat(namespace.get("pods")[pod]["metadata"]["creationTimestamp"])
+    return time.time() - created_at.timestamp()
+
+
+def test_taint_lets_kubernetes_replace_the_pod_of_a_dead_node(namespace):
+    """The dead node is an object without a kubelet, and the StatefulSet adopts a pod that is bound to it."""
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "dead"}, "spec": {"unschedulable": True}}
+    pod = {"apiVersion": "v1", "kind": "Pod"} | pod_template()
+    pod["metadata"]["name"] = "shoal-2"
+    pod["spec"]["nodeName"] = "dead"
+    pod["spec"]["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data-shoal-2"}})
+    namespace.apply(node)
+    try:
+        namespace.apply(pod)
+        install_until(namespace, "kubectl rollout")
+        namespace.wait_for_cluster(PODS[:2])
+        namespace.run("kubectl wait node/dead --for=condition=Ready=Unknown --timeout=3m")
+        assert namespace.get("pods")["shoal-2"]["spec"]["nodeName"] == "dead"
+
+        (taint,) = guide("When a node is lost")
+        namespace.run(f"NODE=dead\n{taint}")
+        namespace.wait_for_cluster()
+        namespace.run(f"NODE=dead\n{taint.strip()}-")
+    finally:
+        namespace.run("kubectl delete node dead")
 
 
 def rotate_key_and_replace_volume(namespace, ids):
@@ -152,6 +254,14 @@ def test_renamed_overlay_grows_from_one_replica(namespace):
     for host in ("a-shoal-http-z", "a-shoal-register-z", "a-shoal-z-0.a-shoal-z"):
         namespace.run(f"kubectl exec a-shoal-z-1 -- shoal health --http http://{host}:4646")
 
+    overlay = overlay.replace("count: 1}]", "count: 2}], components: [../deploy/kubernetes/node-agents]")
+    namespace.run("cat > overlay/kustomization.yaml; kubectl apply --kustomize overlay", overlay)
+    namespace.run("kubectl rollout status daemonset/a-shoal-node-z")
+    health = "kubectl exec a-shoal-z-1 -- shoal health --http http://a-shoal-node-z:4646"
+    namespace.wait(
+        "the renamed Service leads to the node's agent", lambda: not namespace.shell.attempt(health).returncode
+    )
+
 
 @pytest.mark.parametrize("version", OLD_VERSIONS)
 def test_pods_of_an_older_release_upgrade_in_place(namespace, old_sources, version):
@@ -170,6 +280,31 @@ def test_pods_of_an_older_release_upgrade_in_place(namespace, old_sources, versi
     assert "web" in namespace.run("kubectl exec app -- shoal services --http http://shoal-http:4646")
 
 
+def test_client_of_0_9_0_stays_listed_through_an_upgrade_and_with_node_agents(namespace, old_sources):
+    namespace.use_manifests(old_sources["0.9.0"] / "deploy", "0.9.0")
+    namespace.run(*guide("Kubernetes"))
+    namespace.run(*guide("Restrict access"))
+    ids = namespace.wait_for_cluster()
+    with namespace.forwarded() as run:
+        run(guide("Connect clients")[2])
+    namespace.start_app()
+
+    apply, restart, _ = guide("Update the pods")
+    with client_of_0_9_0(namespace):
+        namespace.use_manifests(DEPLOY)
+        namespace.run(apply)
+        assert namespace.wait_for_cluster() == ids
+        assert {namespace.get("pods")[pod]["spec"]["containers"][0]["image"] for pod in PODS} == {"shoal:latest"}
+
+        namespace.run(*guide("Restrict access"))
+        namespace.run(*guide("Run an agent on each node"))
+        namespace.run(restart)  # the pods of 0.9.0 stopped with their own, shorter pause
+        time.sleep(DNS_CACHE_S)  # a TTL would expire in this time
+        namespace.wait_for_node_agent()
+        assert namespace.endpoints("shoal-register") == {"shoal-0"}
+    assert "worker" in namespace.run(f"kubectl exec app -- shoal services --passing --http {NODE_URL}")
+
+
 def test_settings_that_0_8_0_ignored_take_effect_in_an_upgrade(namespace, old_sources):
     namespace.use_manifests(old_sources["0.8.0"] / "deploy", "0.8.0")
     install_until(namespace, "kubectl apply")
@@ -182,20 +317,13 @@ def test_settings_that_0_8_0_ignored_take_effect_in_an_upgrade(namespace, old_so
     ids = namespace.wait_for_cluster()
     assert not overrides.items() & namespace.environ_of("shoal-0").items()
 
-    _, _, create_token, example = guide("Connect clients")
     with namespace.forwarded() as run:
-        run(create_token)
+        run(guide("Connect clients")[2])
     namespace.start_app()
-    namespace.run("kubectl exec --stdin app -- sh -e", example)
-    _, heartbeat_url, lookup_url = re.findall(r"--http (\S+)", example)
-    log = namespace.directory / "client.log"
-    with namespace.poll_from_app(lookup_url, heartbeat_url, log) as client:
-        namespace.wait("the client polls", log.read_text)
+    with client_of_0_9_0(namespace):
         namespace.use_manifests(DEPLOY)
         namespace.run(apply)
         assert namespace.wait_for_cluster() == ids
-        assert client.poll() is None
-    assert set(log.read_text().splitlines()) == {"ok"}
 
     assert namespace.get("configmaps")[SETTINGS] == settings
     for pod in PODS:
