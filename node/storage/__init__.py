@@ -6,7 +6,8 @@ Read in this order:
     store        the tables, as load and save methods; services, external and tokens add their own
     members      the stored form of the member list, and its clock
     database     transactions and the writer thread; schema has the tables and migrations
-    disk_worker  ends the wait for a disk that hangs; undo reverses a write that ends too late
+    disk_worker  ends the wait for a disk that hangs; statements reverses a write that ends too late
+    full_disk    opens the database when not even an empty file fits
     secret_file  the identity and the admin token; data_files restores lost files
     lock         creating and locking the directory
     snapshot     reads a database that an agent has locked

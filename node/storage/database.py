@@ -13,7 +13,6 @@ Before each commit, the open files are compared with those at their paths. If th
 replaced, writes would otherwise succeed and then be missing at the next start.
 """
 
-import errno
 import logging
 import os
 import sqlite3
@@ -32,12 +31,12 @@ from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.disk_worker import DiskStalled, DiskWorker
 from shoal.node.storage.error import StoreError, describe_sqlite_error, store_errors
 from shoal.node.storage.file import draft_of, publish, sync_path
+from shoal.node.storage.full_disk import connect_or_copy
 from shoal.node.storage.lock import DirectoryLock, prepare_directory
 from shoal.node.storage.new_files import NewFiles
 from shoal.node.storage.schema import (
     LOG_SUFFIX,
     MIGRATIONS,
-    check_database,
     connect,
     disconnect,
     finish_draft,
@@ -45,9 +44,7 @@ from shoal.node.storage.schema import (
     remove_database,
     shrink,
 )
-from shoal.node.storage.snapshot import load_snapshot
-from shoal.node.storage.undo import Statement as Statement  # noqa: PLC0414
-from shoal.node.storage.undo import find_undo
+from shoal.node.storage.statements import Statement, find_undo, write_meta
 
 DATABASE_NAME = "state.db"
 
@@ -66,40 +63,8 @@ def file_number(path: Path) -> FileNumber | None:
     return found.st_dev, found.st_ino
 
 
-def write_row(table: str, key: object, value: object, *more: object, key_column: str = "id") -> Statement:
-    """Return the statement that replaces a row, or deletes it if `value` is None."""
-    if value is None:
-        return f"DELETE FROM {table} WHERE {key_column} = ?", (key,)
-    return f"INSERT OR REPLACE INTO {table} VALUES (?, ?{', ?' * len(more)})", (key, value, *more)
-
-
-write_meta = partial(write_row, "meta", key_column="key")
-
-
 def _write_probe() -> Statement:
     return write_meta("tried_at", wall_time())
-
-
-def _connect_or_copy(path: Path) -> tuple[sqlite3.Connection, bool]:
-    """Open a database, and return whether it is a copy in memory. SQLite cannot read the file if no WAL fits."""
-    try:
-        return connect(path), False
-    except StoreError:
-        if not _lacks_space_for(Path(f"{path}{LOG_SUFFIX}")):
-            raise
-    copy = load_snapshot(path)
-    with store_errors(path, "read"):
-        check_database(copy, path)
-    return copy, True
-
-
-def _lacks_space_for(file: Path) -> bool:
-    try:
-        file.touch(mode=0o600, exist_ok=False)
-        file.unlink()
-    except OSError as error:
-        return error.errno in (errno.ENOSPC, errno.EDQUOT)
-    return False
 
 
 class Batch(msgspec.Struct):
@@ -199,7 +164,7 @@ class Database:
                 remove_database(draft_of(path))  # left by a crash
                 connection, is_copy = connect(draft_of(path), is_draft=True), False
             else:
-                connection, is_copy = _connect_or_copy(path)
+                connection, is_copy = connect_or_copy(path)
             undo.callback(disconnect, connection)
             with store_errors(path):
                 is_migrated = connection.execute("PRAGMA user_version").fetchone()[0] < len(MIGRATIONS)

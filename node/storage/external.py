@@ -9,8 +9,8 @@ from contextlib import suppress
 
 import msgspec
 
-from shoal.node.storage.database import Statement, write_row
 from shoal.node.storage.state import State
+from shoal.node.storage.statements import Statement, write_row
 from shoal.protocol.catalog.external import ExternalEntry, ExternalKey
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.ulid import MemberId

@@ -15,8 +15,8 @@ import trio
 
 from shoal.node.clock import boot_id
 from shoal.node.runtime.slot import release_slot
-from shoal.node.storage.database import Statement, write_meta, write_row
 from shoal.node.storage.error import StoreError, already_in_effect
+from shoal.node.storage.statements import Statement, write_meta, write_row
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.check import CheckStatus, maintenance_id
 from shoal.protocol.catalog.definition import CheckDefinition

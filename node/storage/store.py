@@ -13,9 +13,10 @@ from typing import Literal, TypeVar
 
 import msgspec
 
-from shoal.node.storage.database import Database, Statement, write_meta, write_row
+from shoal.node.storage.database import Database
 from shoal.node.storage.error import StoreError, describe_damage
 from shoal.node.storage.members import ClockReading, StoredMember, with_states
+from shoal.node.storage.statements import Statement, write_meta, write_row
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.license.cluster_token import TokenRecord

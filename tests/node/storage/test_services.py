@@ -12,9 +12,9 @@ from trio.testing import MockClock
 
 from shoal.node.config.config import Config
 from shoal.node.services.registry import ServiceRegistry
-from shoal.node.storage.database import Statement
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.services import Edit, Registered, ServiceStore, StoredState
+from shoal.node.storage.statements import Statement
 from shoal.node.storage.store import Store
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, check_key
 from shoal.protocol.catalog.definition import CheckDefinition

@@ -1,4 +1,4 @@
-"""Prepares the statements that undo a write, in case it ends only after its caller was told that it had failed.
+"""The statements that write one row, and those that undo a write that ends after its caller has failed.
 
 Suppose that the deregistration of an external node hangs, and its request fails. The node stays in memory, so a new
 registration changes nothing and succeeds. If the hung write stood, that registration would be lost at the next start.
@@ -7,6 +7,7 @@ registration changes nothing and succeeds. If the hung write stood, that registr
 import re
 import sqlite3
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final
 
 Statement = tuple[str, Sequence[Any]]
@@ -14,6 +15,16 @@ Statement = tuple[str, Sequence[Any]]
 _ONE_ROW: Final = re.compile(r"INSERT(?: OR REPLACE)? INTO (\w+) VALUES \(\?.*|DELETE FROM (\w+) WHERE \w+ = \?")
 """The first parameter of these statements is the table's key, which is its first column."""
 _ALL_ROWS: Final = re.compile(r"DELETE FROM (\w+)")
+
+
+def write_row(table: str, key: object, value: object, *more: object, key_column: str = "id") -> Statement:
+    """Return the statement that replaces a row, or deletes it if `value` is None."""
+    if value is None:
+        return f"DELETE FROM {table} WHERE {key_column} = ?", (key,)
+    return f"INSERT OR REPLACE INTO {table} VALUES (?, ?{', ?' * len(more)})", (key, value, *more)
+
+
+write_meta = partial(write_row, "meta", key_column="key")
 
 
 def find_undo(connection: sqlite3.Connection, statement: Statement) -> list[Statement]:
