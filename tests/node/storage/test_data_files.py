@@ -10,6 +10,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from shoal.node.process.periodic import sleep_until_due
 from shoal.node.storage import data_files
 from shoal.node.storage.data_files import CHECK_INTERVAL_S, KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
@@ -127,6 +128,7 @@ async def test_loss_is_noticed_while_nothing_is_written(
     state: State, autojump_clock: MockClock, nursery: trio.Nursery
 ) -> None:
     """A lost file is found within 30 s, even if nothing is written."""
+    await sleep_until_due(CHECK_INTERVAL_S)  # the mock clock has jumped while the start waited for its threads
     nursery.start_soon(state.files.run)
     (state.data_dir / IDENTITY_FILE_NAME).unlink()
     await trio.sleep(CHECK_INTERVAL_S - 1)
