@@ -9,6 +9,7 @@ import trio
 from shoal.node.journal.file import JournalFile
 from shoal.node.runtime.host import running_on
 from shoal.node.storage.database import Database
+from shoal.node.storage.error import StoreError
 from shoal.simulations.operations import simulated
 
 pytestmark = pytest.mark.slow
@@ -71,17 +72,23 @@ class SlowDisk:
         return result
 
 
+@pytest.mark.parametrize(("sync_s", "is_overdue"), [(4, False), (10, True)])
 @simulated(nodes=2)
-async def test_heartbeats_keep_their_checks_passing_during_other_writes(cluster, monkeypatch):
+async def test_heartbeats_keep_their_checks_passing_during_other_writes(cluster, monkeypatch, sync_s, is_overdue):
     n1, n2 = cluster.machines
+
+    async def register(name):
+        with pytest.raises(StoreError, match="the change is in effect") if is_overdue else nullcontext():
+            await n1.node.register(name)
+
     with running_on(n1.host):
         await n1.node.register("worker", checks=[{"ttl": "3s"}, {"ttl": "3s"}])
         await n1.node.heartbeat("worker")
         await trio.sleep(1)
-        SlowDisk(n1, monkeypatch, sync_s=10)
+        SlowDisk(n1, monkeypatch, sync_s)
         async with trio.open_nursery() as writers:
             for number in range(3):
-                writers.start_soon(n1.node.register, f"other{number}")
+                writers.start_soon(register, f"other{number}")
             for _ in range(30):
                 await n1.node.heartbeat("worker")
                 await trio.sleep(1)

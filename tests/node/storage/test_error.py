@@ -4,6 +4,7 @@ import errno
 import os
 import resource
 import sqlite3
+from contextlib import closing
 
 import pytest
 
@@ -37,12 +38,13 @@ def test_no_space_for_a_new_file(tmp_path, kind):
 
 
 @pytest.mark.slow
-def test_no_inode_for_the_wal(tmp_path):
+async def test_no_inode_for_the_wal(tmp_path):
     with small_disk(tmp_path) as disk:
         Store.open(disk.path / "data").close()
         use_up_inodes(disk.path)
-        with pytest.raises(StoreError, match=r"the disk is full.*inodes"):
-            Store.open(disk.path / "data")
+        store = Store.open(disk.path / "data")  # a member can restart on a full disk
+        with closing(store), pytest.raises(StoreError, match=r"the disk is full.*inodes"):
+            await store.save_seeds(["192.0.2.1:7946"])
 
 
 @pytest.mark.slow

@@ -219,7 +219,7 @@ SCENARIOS = {
     ),
     "node with an alert is removed": (
         series("shoal_state_stored", "000.", "b") + series("up", "1110.", "b"),
-        {"StateNotStored": "01110"},
+        {"StateNotStored": "11110"},
     ),
     "dead static target": (B_FAILED + series("up", "0", "b"), {"MemberFailed": "01"}),
     "dead host that no exporter names": (FAILED + B_DOWN, {"MemberFailed": "01"}),

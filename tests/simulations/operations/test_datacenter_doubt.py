@@ -51,9 +51,11 @@ async def test_one_host_site_serves_its_own_after_a_restart_without_its_uplink(c
 async def test_host_that_lost_its_neighbor_doubts_its_own_datacenter(cluster):
     host, *_ = await form(cluster, "dc1", "dc1", "dc2", "dc3")
     cluster.links.unplug(host.name)
-    for wait_s in (40, 200):
+    # After `isolation_grace`, Consul's API serves what the host has, so that templates do not fail for good.
+    for wait_s, failing in ((40, {"dc1", "dc2", "dc3"}), (200, {"dc2", "dc3"})):
         await trio.sleep(wait_s)
-        assert await doubted(host) == {"dc1", "dc2", "dc3"}
+        assert await doubted(host) == failing
+        assert (await host.http("/v1/cluster/services/none?resolve_in=dc1")).status == 503
         assert not (await host.consul("/v1/status/leader")).json()
 
 
