@@ -19,8 +19,8 @@ _BEFORE_QUERY: Final = re.compile(r"[^?#]*")
 _HOST_PORT: Final = re.compile(r"(\[.*\]|[^:]*)(?::[0-9]*)?")
 _SLASHES: Final = re.compile(r"(?<=:)//|(?<=http:)/|(?<=https:)/", re.IGNORECASE)
 """What follows a scheme. A `Path` reduces the two slashes to one."""
-_WITHOUT_SCHEME: Final = re.compile(r"(?<!\S)(?:[^\s:@]*+:[^\s@]*+@|[^\s?]*+\?[^\s=]*+=)")
-"""A word that begins like `user:password@` or `host/path?name=`."""
+_WITHOUT_SCHEME: Final = re.compile(r"(?<!\S)(?:[^\s:@]*+:[^\s@]*+@|[^\s?]*+(?<!\()\?[^\s=]*+=)")
+"""A word that begins like `user:password@` or `host/path?name=`. `(?=` belongs to a regular expression."""
 
 
 class UrlParts(NamedTuple):
