@@ -34,7 +34,7 @@ class _Job(Generic[T]):
     def __init__(self) -> None:
         self.ended = trio.Event()
         self.result: T | None = None
-        self.error: Exception | None = None
+        self.error: BaseException | None = None
         self.is_awaited = True
 
 
@@ -88,7 +88,7 @@ class DiskWorker:
                 self._watched_at = current_host().uptime_s()
                 try:
                     job.result = await work()
-                except Exception as error:  # the caller raises it; in a system task it would end the event loop
+                except BaseException as error:  # the caller raises it; in a system task it would end the event loop
                     job.error = error
                 finally:
                     self._watched_at = None

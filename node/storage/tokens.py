@@ -190,8 +190,10 @@ class TokenStore:
             try:
                 if token.stored.name == ADMIN_TOKEN_NAME:  # the next start would accept the token in the file
                     await self._files.run(partial(run_in_thread, remove_secret, self._admin_file, limiter=self._thread))
-            finally:
+            except StoreError:
                 await self._store.delete_token(token.stored.hash)
+                raise
+            await self._store.delete_token(token.stored.hash)
         del self._tokens[token.id]
         self._uses.pop(token.stored.hash, None)
 
