@@ -14,6 +14,8 @@ from shoal.protocol.error import MalformedMessage
 from shoal.protocol.escape import escape
 
 JOIN_TOKENS_PATH = "/v1/cluster/join-tokens"
+CREATE_TIMEOUT_S = 30.0
+"""The agent stores the token and then its journal entry. A caller that gives up on a slow disk never sees the token."""
 SHORT_LIFE_S = 3600.0
 """A token that lasts longer is probably going to be stored somewhere."""
 DEPENDS_ON_ISSUER = (
@@ -50,7 +52,7 @@ def create(session: Session, uses: int, expires: float, address: str | None) -> 
       shoal join-token create --uses 10 --expires 24h
     """
     body = {"uses": uses, "expires_in": f"{round(expires * 1000)}ms", "address": address or ""}
-    response = session.client.request("POST", JOIN_TOKENS_PATH, body=body, answer=JsonObject)
+    response = session.client.request("POST", JOIN_TOKENS_PATH, body=body, answer=JsonObject, timeout=CREATE_TIMEOUT_S)
     token = convert(response.get("token"), str, "token")
     if expires > SHORT_LIFE_S:
         print_text(DEPENDS_ON_ISSUER, err=True)

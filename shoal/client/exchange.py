@@ -21,9 +21,9 @@ from shoal.protocol.url_mask import mask_url
 
 DEFAULT_URL = "http://127.0.0.1:4646"
 REQUEST_TIMEOUT_S = 10.0
-CHANGE_TIMEOUT_S = 15.0
-"""For changes to an agent's services. It waits 10 s for a hung disk before it says that the change is in effect."""
 """The default limit for a whole request, including reading the response."""
+CHANGE_TIMEOUT_S = 15.0
+"""For changes to an agent's services and tokens. It waits 10 s for a hung disk before it says what has happened."""
 EVENTS_SILENCE_MAX_S = 90.0
 """An event stream counts as broken after this long without data. The agent sends comments as keepalives."""
 BODY_SIZE_MAX = 64 * 1024 * 1024

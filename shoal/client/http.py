@@ -626,7 +626,9 @@ class Client(HttpClient):
         body: dict[str, object] = {"name": name, "scopes": as_texts("scopes", scopes)}
         if expires_in_s is not None:
             body["expires_in"] = f"{round(as_seconds('expires_in_s', expires_in_s) * 1000)}ms"
-        return self.request("POST", "/v1/cluster/tokens", body=body, answer=answers.NewTokenAnswer)
+        return self.request(
+            "POST", "/v1/cluster/tokens", body=body, answer=answers.NewTokenAnswer, timeout_s=self._change_timeout_s
+        )
 
     def create_cluster_token(
         self, operator_key: Path | str, name: str, scopes: Sequence[str], expires_in_s: float

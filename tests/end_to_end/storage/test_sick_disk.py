@@ -255,7 +255,7 @@ def test_slow_disk_is_not_reported(tmp_path):
         results = pool.submit(lambda: [agent.shoal(*words) for words in commands])
         hold_for(25, "the agent is ready", is_ready_at_once)
         assert {reply.status for reply in replies} == {200}
-        assert [done.stderr for done in results.result() if done.returncode] == []
+        assert [(done.args, done.stderr) for done in results.result() if done.returncode] == []
         assert agent.shoal("history").returncode == 0
         agent.client().rotate()
         assert "cannot" not in agent.messages()
