@@ -16,9 +16,10 @@ from shoal.api.consul.request import path_parameter
 from shoal.api.facade import Facade
 from shoal.api.facade.events import USER
 from shoal.api.facade.messaging import EVENT_PAYLOAD_SIZE_MAX, UserEvent
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
-from shoal.api.http.cache import ResponseCache, entry_size, result_key
+from shoal.api.http.cache import entry_size, result_key
 from shoal.api.http.encoding import JsonList, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation

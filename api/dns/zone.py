@@ -6,6 +6,7 @@ name: one that exists gets NOERROR for every type, with the SOA record if it has
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from random import choice
 from typing import Final
 
@@ -14,6 +15,7 @@ from dns.rcode import Rcode
 from dns.rdatatype import ANY, CNAME, NS, PTR, SOA, SRV, TXT
 
 from shoal.api.dns import records
+from shoal.api.dns.endpoints import Endpoint, EndpointCache
 from shoal.api.dns.hosts import Host, node_host, service_host
 from shoal.api.dns.names import AddressName, Branch, NodeName, Reading, ServiceName, read_name
 from shoal.api.dns.query import HEADER
@@ -22,10 +24,10 @@ from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.failover import FAILOVER_WATCHES
-from shoal.api.facade.lookup import Lookup, filter_offers, find, state_of
+from shoal.api.facade.lookup import Lookup, filter_offers, state_of
 from shoal.api.facade.service_health import HealthFilter, Instance
 from shoal.node.runtime.host import wall_time
-from shoal.node.runtime.scheduler import Steps, gather
+from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
 from shoal.protocol.catalog.read_policy import Api, ReadState, Result, decide
@@ -98,6 +100,7 @@ class Zone:
         self._options = options
         self._domains = sorted((*options.domains, *REVERSE_ZONES), key=len, reverse=True)
         self._datacenters: tuple[int, set[str]] = (0, set())
+        self._endpoints = EndpointCache(facade.catalog)
 
     def domain_of(self, name: Labels) -> Labels:
         """Return the longest domain that contains a name, or nothing."""
@@ -255,14 +258,29 @@ class Zone:
     def _find_service(self, name: ServiceName, lookup: _Lookup) -> Steps[_Found | None]:
         wanted = self._wanted(name)
         self._watch(lookup.sources, *wanted.candidate_watches)
-        selection = yield from find(self._facade, wanted)
-        if name.fails_over and not selection.is_local:
-            self._watch(lookup.sources, *FAILOVER_WATCHES)
-        if not selection.instances:
+        is_srv = lookup.type == SRV
+        locate = partial(self._locate, is_srv=is_srv, domain=lookup.domain)
+        endpoints = yield from self._endpoints.find(wanted, locate, (is_srv, lookup.domain))
+        if name.fails_over:
+            endpoints, state = self._fail_over(endpoints, wanted, lookup.sources)
+        else:
+            state = state_of(self._facade, wanted)
+        if not endpoints:
             return _Found() if (yield from self._is_branch(name)) else None
-        is_partial = decide(Api.DNS, Result.ORDINARY, selection.state).is_partial
+        is_partial = decide(Api.DNS, Result.ORDINARY, state).is_partial
         ttl = 0 if is_partial else self._options.service_ttl(name.service)
-        return (yield from self._service_records(selection.instances, ttl, lookup))
+        return (yield from self._service_records(endpoints, ttl, lookup))
+
+    def _fail_over(
+        self, endpoints: list[Endpoint], wanted: Lookup, sources: Sources
+    ) -> tuple[list[Endpoint], ReadState]:
+        """Return the endpoints of the datacenter that serves a lookup, and what the choice was based on."""
+        chosen = self._facade.failover.choose({one.datacenter for one in endpoints}, wanted.datacenter)
+        if not chosen.is_local:
+            self._watch(sources, *FAILOVER_WATCHES)
+        if not chosen.is_found:
+            return [], chosen.state
+        return [one for one in endpoints if one.datacenter == chosen.datacenter], chosen.state
 
     def _is_branch(self, name: ServiceName) -> Steps[bool]:
         """Return whether a name lies above one that resolves, as `b.web.service` does for the tag `a.b`."""
@@ -277,54 +295,65 @@ class Zone:
         )
         return bool((yield from filter_offers(self._catalog, untagged, below)))
 
-    def _service_records(self, instances: list[Instance], ttl: int, lookup: _Lookup) -> Steps[_Found]:
-        located = yield from gather((one, self._own_host(one)) for one in instances)
+    def _service_records(self, endpoints: list[Endpoint], ttl: int, lookup: _Lookup) -> Steps[_Found]:
         if lookup.type == SRV:
-            return _Found((yield from self._srv_records(located, ttl, lookup)))
+            return _Found((yield from self._srv_records(endpoints, ttl, lookup)))
         addresses: list[bytes] = []
         aliases: set[Labels] = set()
-        for instance, own in located:
-            host = (own or node_host(instance.node)).for_type(lookup.type)
+        for endpoint in endpoints:
+            host = endpoint.host.for_type(lookup.type)
             addresses += host.addresses
-            aliases.update([host.alias] if host.alias else [])
+            if host.alias:
+                aliases.add(host.alias)
             yield
         if addresses or not aliases:
             return _Found(_address_records(addresses, ttl, lookup), limit=self._options.a_record_limit)
         lookup.sources.is_cacheable &= len(aliases) == 1  # a name can have only one CNAME, so each query picks anew
         return _Found(alias=choice(list(aliases)), ttl=ttl)
 
-    def _own_host(self, instance: Instance) -> Host | None:
-        """Return an instance's own location, or None if it has no address or names itself, and so uses its node's."""
-        host = service_host(instance.service.value, instance.node)
-        readings = self._readings(host.alias) if host and host.alias and not host.addresses else ()
-        names_itself = any(isinstance(one, ServiceName) and _matches(instance, self._wanted(one)) for one in readings)
-        return None if names_itself else host
+    def _locate(self, instance: Instance, *, is_srv: bool, domain: Labels) -> Endpoint:
+        """Return where an instance is. One that has no address, or names itself, is where its node is."""
+        node = instance.node
+        service = instance.service.value
+        own = service_host(service, node)
+        depends_on_other_nodes = False
+        if own is not None and own.alias and not own.addresses:
+            depends_on_other_nodes = bool(self.domain_of(own.alias))  # its readings depend on which datacenters exist
+            if self._names_itself(instance, own.alias):
+                own = None
+        host = own or node_host(node)
+        target = b""
+        addresses: tuple[bytes, ...] = ()
+        if is_srv and host.addresses:
+            if own is None:
+                target, addresses = self._node_target(node, host, domain)
+                depends_on_other_nodes |= not node.name.islower()  # another node may own the lowercase name
+            else:
+                target, addresses = _address_target(host, node.datacenter, domain)
+        weight = service.weight_when(instance.status) if is_srv else 0
+        return Endpoint(node.datacenter.lower(), host, service.port, weight, target, addresses, depends_on_other_nodes)
 
-    def _srv_records(
-        self, located: list[tuple[Instance, Host | None]], ttl: int, lookup: _Lookup
-    ) -> Steps[tuple[Record, ...]]:
+    def _names_itself(self, instance: Instance, alias: Labels) -> bool:
+        readings = self._readings(alias)
+        return any(isinstance(one, ServiceName) and _matches(instance, self._wanted(one)) for one in readings)
+
+    def _srv_records(self, endpoints: list[Endpoint], ttl: int, lookup: _Lookup) -> Steps[tuple[Record, ...]]:
         found: dict[Record, None] = {}
         alias_glue: dict[Labels, tuple[bytes, ...]] = {}
-        for instance, own in located:
+        for endpoint in endpoints:
             yield
-            node = instance.node
-            service = instance.service.value
-            host = (own or node_host(node)).for_type(SRV)
-            if host.alias:
+            host = endpoint.host
+            if host.addresses:
+                target = endpoint.target
+                glue = encode_glue(endpoint.target_addresses, ttl)
+            elif host.alias:
                 if host.alias not in alias_glue:
                     alias_glue[host.alias] = yield from self._alias_glue(host.alias, lookup.sources)
                 target = encode_name(host.alias)
                 glue = alias_glue[host.alias]
-            elif host.addresses:
-                if own is None:
-                    target, addresses = self._node_target(node, host, lookup.domain)
-                else:
-                    target, addresses = _address_target(host, node.datacenter, lookup.domain)
-                glue = encode_glue(addresses, ttl)
             else:
                 continue
-            weight = service.weight_when(instance.status)
-            found[records.srv_record(lookup.owner, ttl, weight, service.port, target, glue)] = None
+            found[records.srv_record(lookup.owner, ttl, endpoint.weight, endpoint.port, target, glue)] = None
         return tuple(found)
 
     def _alias_glue(self, name: Labels, sources: Sources) -> Steps[tuple[bytes, ...]]:

@@ -253,18 +253,23 @@ class CatalogView:
         return {listings.nodes[id].datacenter for id in ids if id in listings.names}
 
     def offer(self, service: str, id: MemberId) -> Offer | None:
-        """Return a node with its instances of a service, or None if the node is gone."""
+        """Return one item of `offers`, or None if the node is gone."""
         view = self._view_of(id)
-        return None if view is None else (view, self._catalog.instances(service, id))
+        if view is None:
+            return None
+        if service.lower() == OWN_SERVICE:
+            return view, [own_service(view)]
+        return view, self._catalog.instances(service, id)
 
     def node_versions(self, service: str) -> Iterator[tuple[MemberId, Hashable]]:
-        """Yield the IDs of the nodes that offer a service, in name order, each with a version.
+        """Yield the IDs of the nodes of `offers`, in name order, each with a version.
 
         The version changes with the node, its services and its checks, but not with its coordinate.
         """
         listings = self._catalog.listings
         own_id = self._node.membership.own_id
-        for id in self._catalog.shown_ids(service):
+        is_offered_by_all = service.lower() == OWN_SERVICE
+        for id in self._catalog.shown_member_ids() if is_offered_by_all else self._catalog.shown_ids(service):
             index = listings.topics.index(listings.node_topic(id))
             # The output of a local check changes without a new index.
             yield id, (index, self._node.services.result_count) if id == own_id else index

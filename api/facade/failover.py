@@ -8,7 +8,7 @@ instance. And no other datacenter is chosen while this node cannot tell whether 
 to a standby while its primary is up do more harm than an error.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Final
 
 import msgspec
@@ -48,6 +48,17 @@ class Selection(msgspec.Struct, frozen=True):
         return Result.ORDINARY if self.instances else Result.NOTHING
 
 
+class Choice(msgspec.Struct, frozen=True):
+    """The datacenter that serves a lookup. The other fields are those of `Selection`."""
+
+    datacenter: str
+    """In lowercase. If none may serve the lookup, the last one that was tried."""
+    is_found: bool
+    failovers: int
+    state: ReadState
+    is_local: bool = False
+
+
 class Failover:
     """Applies this node's failover policy. Case is ignored, and the default origin is this node's datacenter."""
 
@@ -66,34 +77,41 @@ class Failover:
 
     def select(self, candidates: Iterable[Instance], origin: str = "") -> Steps[Selection]:
         """Choose among the instances of all datacenters, keeping their order. Critical ones never count."""
-        origin = (origin or self._catalog.datacenter).lower()
         healthy: dict[str, list[Instance]] = {}
         for instance in candidates:
             if instance.status is not CheckStatus.CRITICAL:
                 healthy.setdefault(instance.node.datacenter.lower(), []).append(instance)
             yield
+        choice = self.choose(healthy, origin)
+        if not choice.is_found:
+            return Selection([], choice.datacenter, choice.failovers, choice.state)
+        instances = healthy[choice.datacenter]
+        return Selection(instances, instances[0].node.datacenter, choice.failovers, choice.state, choice.is_local)
+
+    def choose(self, healthy: Container[str], origin: str = "") -> Choice:
+        """Choose among the lowercase datacenters that have an instance that is not critical."""
+        origin = (origin or self._catalog.datacenter).lower()
         is_usable = self._node.datacenter_links.is_usable
         if origin in healthy and is_usable(origin):
-            return self._selection(healthy, [origin])
+            return self._last_of([origin])
 
         order = [origin, *self._alternatives(origin)]
         offering = [name for name in order if name in healthy]
         if not offering:
-            return Selection([], order[-1], len(order) - 1, self.state(origin))
+            return Choice(order[-1], is_found=False, failovers=len(order) - 1, state=self.state(origin))
         chosen = next(filter(is_usable, offering), offering[0])
 
         # A node that reaches no standby either may be the one that is cut off, so its verdicts prove nothing.
         completeness = self._catalog.completeness
         is_origin_unknown = origin not in healthy and completeness.is_partial_in(origin)
         if is_origin_unknown and not (is_usable(chosen) and self._has_verdicts(origin)):
-            return Selection([], origin, 0, completeness.state(origin))
-        return self._selection(healthy, order[: order.index(chosen) + 1])
+            return Choice(origin, is_found=False, failovers=0, state=completeness.state(origin))
+        return self._last_of(order[: order.index(chosen) + 1])
 
-    def _selection(self, healthy: dict[str, list[Instance]], tried: list[str]) -> Selection:
-        instances = healthy[tried[-1]]
+    def _last_of(self, tried: list[str]) -> Choice:
         is_local = tried == [self._catalog.datacenter.lower()]
         state = self._catalog.completeness.state(*tried)
-        return Selection(instances, instances[0].node.datacenter, len(tried) - 1, state, is_local)
+        return Choice(tried[-1], is_found=True, failovers=len(tried) - 1, state=state, is_local=is_local)
 
     def _has_verdicts(self, datacenter: str) -> bool:
         """Return whether a datacenter is in doubt only because many of its members have been declared failed."""

@@ -1,57 +1,20 @@
 """Caches for responses that many clients request. An entry is valid only for the version it was built from."""
 
-from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response, write_response
 from shoal.node.runtime.scheduler import Steps
-
-ENTRIES_MAX: Final = 512
-"""A monitoring system repeats one request per service."""
-TOTAL_SIZE_MAX: Final = 8 << 20
 
 RECENT_S: Final = 0.1
 """How stale a response may be if its content changes constantly."""
 
 UNSHOWN_PARAMETERS: Final = frozenset({b"index", b"wait", b"token"})
 """Query parameters that decide when and whether a response is sent, but not what it shows."""
-
-T = TypeVar("T")
-
-
-class ResponseCache(Generic[T]):
-    """An LRU cache that holds one version per key."""
-
-    def __init__(self) -> None:
-        self._entries: OrderedDict[Hashable, tuple[object, T, int]] = OrderedDict()
-        self._size = 0
-
-    def find(self, key: Hashable, version: object) -> T | None:
-        """Return the value of exactly this version, or None."""
-        entry = self._entries.get(key)
-        if entry is None or entry[0] != version:
-            return None
-        self._entries.move_to_end(key)
-        return entry[1]
-
-    def keep(self, key: Hashable, version: object, value: T, size: int) -> None:
-        """Replace the key's entry with a value of `size` bytes. A value larger than the cache is not stored."""
-        self._drop(key)
-        if size > TOTAL_SIZE_MAX:
-            return
-        self._entries[key] = (version, value, size)
-        self._size += size
-        while len(self._entries) > ENTRIES_MAX or self._size > TOTAL_SIZE_MAX:
-            self._drop(next(iter(self._entries)))
-
-    def _drop(self, key: Hashable) -> None:
-        entry = self._entries.pop(key, None)
-        if entry is not None:
-            self._size -= entry[2]
 
 
 def result_key(request: Request) -> Hashable:

@@ -12,6 +12,7 @@ from typing import Final
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, redact_checks
 from shoal.api.facade.lookup import Lookup, as_in_dns, as_registered, find
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.facade.service_health import (
     HealthFilter,
     Instance,
@@ -29,7 +30,7 @@ from shoal.api.http.blocking import (
     require_servable,
     require_sync,
 )
-from shoal.api.http.cache import ResponseCache, entry_size, result_key
+from shoal.api.http.cache import entry_size, result_key
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation

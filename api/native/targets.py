@@ -12,11 +12,12 @@ from urllib.parse import parse_qsl
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.facade.targets import Target, agent_targets, incomplete_reason, service_targets
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import index_of, require_servable, require_sync
-from shoal.api.http.cache import ResponseCache, entry_size, result_key
+from shoal.api.http.cache import entry_size, result_key
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import Parameter, operation

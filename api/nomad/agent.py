@@ -8,11 +8,12 @@ from typing import Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.facade import Health
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access, require_join
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.body import json_response
-from shoal.api.http.cache import CachedListing, RecentResponse, ResponseCache
+from shoal.api.http.cache import CachedListing, RecentResponse
 from shoal.api.http.encoding import encode_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.facade.service_health import TagsByService
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
@@ -22,7 +23,7 @@ from shoal.api.http.blocking import (
     require_servable,
     require_sync,
 )
-from shoal.api.http.cache import ResponseCache, entry_size, result_key
+from shoal.api.http.cache import entry_size, result_key
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation

@@ -11,7 +11,7 @@ from shoal.api.consul.serialize import entry_shapes
 from shoal.api.facade import service_health
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.lookup import Lookup
-from shoal.api.http.cache import ResponseCache
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.http.encoding import JsonList, Keep, encode_json
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.catalog.registration import OWN_SERVICE

@@ -23,6 +23,7 @@ from shoal.api.consul.catalog.directory import Directory, NodeFilter
 from shoal.api.consul.query_options import Options
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
+from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import (
     build_with_backoff,
@@ -32,7 +33,7 @@ from shoal.api.http.blocking import (
     require_servable,
     require_sync,
 )
-from shoal.api.http.cache import RECENT_S, ResponseCache
+from shoal.api.http.cache import RECENT_S
 from shoal.api.http.encoding import write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import ATTRIBUTE, operation_of

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from quart_trio import QuartTrio
 
-from shoal.api.http import cache as response_cache
+from shoal.api.facade import response_cache
 from shoal.protocol.ulid import format_ulid
 from tests.api.http_client import HttpResponse, fetch_app
 from tests.shoal.agent.catalog_actions import ACTS, act, begun
