@@ -252,6 +252,26 @@ class CatalogView:
         ids = listings.by_name.get(service.lower(), ())
         return {listings.nodes[id].datacenter for id in ids if id in listings.names}
 
+    def is_offered(self, service: str, datacenter: str = "") -> bool:
+        """Return whether `offers` finds a service in a known, lowercase datacenter, or by default in any."""
+        if service.lower() == OWN_SERVICE:
+            return True
+        datacenters = self.datacenters_of(service)
+        return datacenter in datacenters if datacenter else bool(datacenters)
+
+    def local_result_count(self, service: str) -> int:
+        """Return a counter that covers the output of the local checks that are listed with a service's instances.
+
+        Such output changes without a new index. The counter stays at 0 if this node does not offer the service.
+        """
+        name = service.lower()
+        is_local = name == OWN_SERVICE or self._node.membership.own_id in self._catalog.listings.by_name.get(name, ())
+        return self._node.services.result_count if is_local else 0
+
+    def on_withdrawal(self, handler: Callable[[str], None]) -> None:
+        """Call `handler` with the lowercase name of each service that loses an instance, while it is being removed."""
+        self._catalog.listings.on_withdrawal.append(handler)
+
     def offer(self, service: str, id: MemberId) -> Offer | None:
         """Return one item of `offers`, or None if the node is gone."""
         view = self._view_of(id)

@@ -18,7 +18,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import suffixed_name
-from shoal.protocol.ulid import MemberId, format_ulid, ulid_time_ms
+from shoal.protocol.ulid import MemberId, format_ulid, parse_ulid, ulid_time_ms
 from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
 
 NAMESAKES_MAX = 8
@@ -138,6 +138,11 @@ class Members:
         if missing is None or name not in (missing.name, suffixed_name(missing)):
             return None
         return datacenter_of(missing)
+
+    def region_of(self, id: str) -> str | None:
+        """Return the region of the member with this ID, or None if there is none."""
+        member = self._node.membership.get(MemberId(parse_ulid(id)))
+        return None if member is None else _region_of(member)
 
     def namesakes(self, id: str) -> list[MemberView]:
         """Return up to `NAMESAKES_MAX` other listed members that have the same name as this one, live ones first."""

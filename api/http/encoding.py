@@ -60,6 +60,19 @@ def write_json(value: object, is_pretty: bool = False) -> Steps[bytes]:
     return out.getvalue()
 
 
+def encode_list_entry(value: object, is_pretty: bool) -> bytes:
+    """Encode an entry of a top-level list as `write_json` does, without the comma."""
+    margin = b"\n" + b" " * PRETTY_INDENT if is_pretty else b""
+    return margin + _encode(value, margin)
+
+
+def encode_list_end(*, is_empty: bool, is_pretty: bool) -> bytes:
+    """Return what `write_json` puts after the entries of a top-level list."""
+    if not is_pretty:
+        return b"]"
+    return b"]\n" if is_empty else b"\n]\n"
+
+
 def _write_entries(out: BytesIO, whole: JsonList | JsonObject, margin: bytes) -> Steps[None]:
     """`margin` is the newline and indentation before the closing bracket; empty for compact JSON."""
     is_object = isinstance(whole, JsonObject)

@@ -7,12 +7,13 @@ Nomad's registrations have no health status, so clients send traffic to every on
 nodes and instances in maintenance are therefore left out. A failing check does not remove an instance, as in Nomad.
 """
 
-from collections.abc import Sequence, Set
+from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
+
+import msgspec
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch
-from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.facade.service_health import TagsByService
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
@@ -23,12 +24,13 @@ from shoal.api.http.blocking import (
     require_servable,
     require_sync,
 )
-from shoal.api.http.cache import entry_size, result_key
+from shoal.api.http.cache import entry_size
 from shoal.api.http.encoding import JsonList, JsonObject, write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
 from shoal.api.http.request import QueryParameters, Request, parse_go_seconds, parse_index
 from shoal.api.http.responses import Response
+from shoal.api.http.service_cache import ServiceCache, Slot, may_take_slot
 from shoal.api.nomad.answers import (
     NomadRegistration,
     NomadRegistrations,
@@ -39,7 +41,7 @@ from shoal.api.nomad.answers import (
 from shoal.api.nomad.member import check_region
 from shoal.api.nomad.selection import Selection
 from shoal.api.openapi.parameters import INDEX, OF_REGION, ONE_NAMESPACE, PRETTY, REGION, SELECTION, WAIT
-from shoal.node.runtime.scheduler import Backoff, Steps, gather
+from shoal.node.runtime.scheduler import Backoff, Steps
 from shoal.protocol.catalog.listed import Indexed
 from shoal.protocol.catalog.read_policy import Result
 from shoal.protocol.catalog.service import Service
@@ -59,13 +61,23 @@ NEXT_TOKEN_HEADER: Final = "X-Nomad-NextToken"
 Built = tuple[Any, str]
 """The value that is written as JSON, and the token of the next page, empty after the last."""
 
+SELECTION_PARAMETERS: Final = ("filter", "per_page", "next_token", "choose")
+
+
+class _Page(msgspec.Struct, frozen=True):
+    """An encoded result."""
+
+    version: Hashable
+    body: bytes
+    next_token: str
+
 
 class ServiceRoutes(Handlers):
     """/v1/services and /v1/service."""
 
     def __init__(self, facade: Facade, access: Access) -> None:
         super().__init__(facade, access)
-        self._cache: ResponseCache[Response] = ResponseCache()
+        self._cache: ServiceCache[_Page] = ServiceCache(facade.catalog)
         self._backoff = Backoff()
 
     @operation(
@@ -84,7 +96,7 @@ class ServiceRoutes(Handlers):
             shapes = (JsonObject.of(NomadTaggedService, ServiceName=name, Tags=JsonList(tags)) for name, tags in named)
             return JsonList([JsonObject.of(NomadServices, Namespace=NAMESPACE, Services=JsonList(shapes))]), ""
 
-        return self._respond(request, NAMES_WATCHES, build(), is_list=True)
+        return self._respond(request, NAMES_WATCHES, build())
 
     @operation(
         Scope.SERVICE_READ,
@@ -107,7 +119,7 @@ class ServiceRoutes(Handlers):
             selected, next_token = yield from selection.of(rows)
             return JsonList(selected), next_token
 
-        return self._respond(request, (TopicWatch("service", name),), build())
+        return self._respond(request, (TopicWatch("service", name),), build(), name)
 
     @operation(Scope.SERVICE_READ, REGION, status=400)
     def reject_unnamed(self, request: Request) -> Response:
@@ -118,32 +130,31 @@ class ServiceRoutes(Handlers):
     def _tags_in(self, query: QueryParameters) -> Steps[TagsByService]:
         """Return the tags of each service in the requested region."""
         catalog = self._facade.catalog
-        excluded = yield from self._ids_in_other_regions(query)
+        is_in_region = self._region_filter(query)
         offers = (
-            () if node.member_id in excluded else available(catalog, node, catalog.services_of(node))
+            available(catalog, node, catalog.services_of(node)) if is_in_region(node) else ()
             for node in catalog.nodes()
         )
         return (yield from TagsByService.of(offers))
 
     def _registrations(self, name: str, query: QueryParameters) -> Steps[Sequence[NomadRegistration]]:
         """Return the instances of exactly this name in the requested region."""
-        excluded = yield from self._ids_in_other_regions(query)
+        is_in_region = self._region_filter(query)
         rows = []
         for node, services in self._facade.catalog.instances(name):
-            for service in available(self._facade.catalog, node, services):
-                if service.value.name == name and node.member_id not in excluded:
+            for service in available(self._facade.catalog, node, services) if is_in_region(node) else ():
+                if service.value.name == name:
                     rows.append(registration(node, service))
                 yield
             yield
         return rows
 
-    def _ids_in_other_regions(self, query: QueryParameters) -> Steps[Set[str]]:
-        """Return the IDs of the members outside the requested region. External nodes are in every region."""
+    def _region_filter(self, query: QueryParameters) -> Callable[[CatalogNode], bool]:
+        """Return a test for the requested region. External nodes are in every region."""
         region = query.text("region")
-        if not region or self._facade.members.overview().leaders.keys() == {region}:
-            return frozenset()
-        ids = (member.id if member.region != region else "" for member in self._facade.members.all())
-        return frozenset((yield from gather(ids, bool)))
+        if not region:
+            return lambda _: True
+        return lambda node: self._facade.members.region_of(node.member_id) in (region, None)
 
     def _begin(self, request: Request) -> QueryParameters:
         query = request.query()
@@ -153,44 +164,59 @@ class ServiceRoutes(Handlers):
         return query
 
     def _respond(
-        self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built], *, is_list: bool = False
+        self, request: Request, watches: tuple[TopicWatch, ...], build: Steps[Built], name: str | None = None
     ) -> Steps[Response]:
-        """Block if requested, then return the cached response or build a new one."""
+        """Block if requested, then return the cached response or build a new one. `name` is None for the list."""
         query = request.query()
         catalog = self._facade.catalog
         wait_s = query.read("wait", parse_go_seconds, 0.0)
         wait_s = min(wait_s, WAIT_MAX_S) if wait_s > 0 else WAIT_MAX_S
         index = query.read("index", parse_index, 0)
         require_change(request, catalog, watches, index, wait_s)
-        key = result_key(request)
-        version = (index_of(catalog, watches), self._facade.generation)
-        response = self._cache.find(key, version)
-        if response is None:
-            steps = _write(build, query.is_pretty)
-            body, next_token = yield from build_with_backoff(
+        current = index_of(catalog, watches)
+        region = query.text("region")
+        # A member that moves to another region changes the index of its services, but not that of the list.
+        version = (current, self._facade.generation if region and name is None else 0)
+        selected = () if name is None else tuple(query.first(parameter) or "" for parameter in SELECTION_PARAMETERS)
+        key = (name, region, _is_default_namespace(query), selected, query.is_pretty)
+        page = self._cache.find(key)
+        if page is None or page.version != version:
+            steps = _write(build, version, query.is_pretty)
+            page = yield from build_with_backoff(
                 request, self._backoff, watches, version, wait_s if index else 0.0, steps
             )
-            decision = require_servable(request, catalog, Result.LIST if is_list else _classify_lookup(body))
-            has_leader = not decision.is_partial and catalog.has_alive_member()
-            headers = [
-                ("X-Nomad-Index", str(version[0])),
-                ("X-Nomad-LastContact", "0"),
-                ("X-Nomad-KnownLeader", "true" if has_leader else "false"),
-                *(((NEXT_TOKEN_HEADER, next_token),) if next_token else ()),
-            ]
-            response = Response(body, extra=headers)
-            self._cache.keep(key, version, response, entry_size(request, body))
-        return response
+            slot = None if name is None else _slot_of(request, name, page)
+            self._cache.keep(key, page, entry_size(request, page.body), slot)
+        decision = require_servable(request, catalog, Result.LIST if name is None else _classify_lookup(page.body))
+        has_leader = not decision.is_partial and catalog.has_alive_member()
+        headers = [
+            ("X-Nomad-Index", str(current)),
+            ("X-Nomad-LastContact", "0"),
+            ("X-Nomad-KnownLeader", "true" if has_leader else "false"),
+            *(((NEXT_TOKEN_HEADER, page.next_token),) if page.next_token else ()),
+        ]
+        return Response(page.body, extra=headers)
 
 
 def _classify_lookup(body: bytes) -> Result:
     """Nomad's API omits the instances of failed members, so a lookup never has only instances in doubt."""
-    return Result.NOTHING if body.rstrip() == b"[]" else Result.ORDINARY
+    return Result.NOTHING if body.startswith(b"[]") else Result.ORDINARY
 
 
-def _write(build: Steps[Built], is_pretty: bool) -> Steps[tuple[bytes, str]]:
+def _write(build: Steps[Built], version: Hashable, is_pretty: bool) -> Steps[_Page]:
     value, next_token = yield from build
-    return (yield from write_json(value, is_pretty)), next_token
+    return _Page(version, (yield from write_json(value, is_pretty)), next_token)
+
+
+def _slot_of(request: Request, name: str, page: _Page) -> Slot | None:
+    """Return the slot that a service's response may take in the cache."""
+    query = request.query()
+    if not may_take_slot(request, is_pretty=query.is_pretty):
+        return None
+    selects = query.text("region") or any(query.first(parameter) for parameter in SELECTION_PARAMETERS)
+    # Names are case-sensitive here, and all spellings share a slot. A misspelled one must not take it over.
+    is_found = _classify_lookup(page.body) is Result.ORDINARY
+    return Slot(name.lower(), request.rule, "", is_plain=is_found and not selects)
 
 
 def available(

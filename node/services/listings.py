@@ -21,6 +21,7 @@ from shoal.protocol.bounded import discard_from
 from shoal.protocol.catalog.check import SERF_HEALTH_ID, Check, CheckStatus, is_pending_id, serf_health
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.manifest import Completeness, Manifest, pending_check, pending_id
+from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.swim.facts.vivaldi import Coordinate
 from shoal.protocol.ulid import MemberId
@@ -91,6 +92,8 @@ class Listings:
         """While true, changes do not set `changed`, because the reporter looks for them when the batch ends."""
         self.on_overwrite: Callable[[EventKind, MemberId, str], None] | None = None
         """Called just before a service or check changes again, if its last change has not been reported."""
+        self.on_withdrawal: list[Callable[[str], None]] = []
+        """Called with the lowercase name of a service that loses an instance, so that caches can shrink with it."""
 
     def node(self, id: MemberId, *, is_external: bool = False) -> NodeFacts:
         """Return the stored facts of a node, adding it if it is unknown."""
@@ -167,6 +170,7 @@ class Listings:
             discard_from(self.by_suffix, suffix, id)
         if name is None:
             del self.names[id]
+            self._report_withdrawal(OWN_SERVICE)  # which every member offers
         else:
             self.names[id] = name
             for suffix in _suffixes(name):
@@ -252,6 +256,8 @@ class Listings:
             discard_from(owners, owner, id)
             if not owners:
                 del self.by_name[before.name.lower()]
+            if service is None or service.name != before.name:
+                self._report_withdrawal(before.name.lower())
         if service is not None:
             facts.services[id] = Indexed(service, stored.create_index if stored else index, index)
             self.by_name.setdefault(service.name.lower(), {}).setdefault(owner, {})[id] = None
@@ -259,6 +265,10 @@ class Listings:
             self.addresses.put(owner, id, service.name, service.address, tagged)
         else:
             self.addresses.remove(owner, id)
+
+    def _report_withdrawal(self, name: str) -> None:
+        for handler in self.on_withdrawal:
+            handler(name)
 
     def _store_check(self, owner: MemberId, id: str, check: Check | None) -> None:
         facts = self.node(owner)

@@ -1,8 +1,10 @@
 """The catalog's reads: datacenters, nodes and services. All but the first are blocking queries."""
 
+from collections.abc import Iterator
 from typing import Final
 
 from shoal.api.consul.answers import (
+    ConsulInstance,
     ConsulNodeServiceList,
     ConsulNodeServices,
     Instances,
@@ -12,6 +14,7 @@ from shoal.api.consul.answers import (
     Texts,
 )
 from shoal.api.consul.catalog.directory import Directory, node_watches, read_lookup, selection_watches, service_watches
+from shoal.api.consul.catalog.instance_list import InstanceList
 from shoal.api.consul.catalog.listing import Covers, Listing, Plan
 from shoal.api.consul.filters import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.consul.handlers import NODE_NAME_MISSING, json_response
@@ -19,6 +22,7 @@ from shoal.api.consul.query_options import read_options
 from shoal.api.consul.request import path_parameter
 from shoal.api.consul.serialize import indexed_service_shape, instance_shape, node_shape
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
+from shoal.api.facade.service_health import Instance
 from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
@@ -34,6 +38,10 @@ from shoal.protocol.catalog.service import Service
 
 NO_NODE: Final[ConsulNodeServiceList] = {"Node": None, "Services": None}
 """Consul's response for a node that is unknown or hidden from the token."""
+
+
+def _instance_shapes(instances: list[Instance]) -> Iterator[ConsulInstance]:
+    return (instance_shape(one.node, one.service) for one in instances)
 
 
 class CatalogRoutes(Handlers):
@@ -76,12 +84,11 @@ class CatalogRoutes(Handlers):
         options = read_options(self._facade.catalog, INSTANCE, request.query())
         path_parameter(name, request, SERVICE_NAME_MISSING)
 
-        def build(directory: Directory) -> Steps[JsonList]:
-            instances = yield from directory.instances(read_lookup(name, options), with_checks=False)
-            return JsonList((instance_shape(one.node, one.service) for one in instances), options.keep)
-
-        key = ("service", name.lower(), tuple(options.query.every("tag")))
-        return Listing(service_watches(name), key, build, [], Covers.INSTANCES, may_be_cached=True), options
+        instances = InstanceList(read_lookup(name, options), options, _instance_shapes, with_checks=False)
+        key = ("service", name.lower(), instances.lookup.tags)
+        watches = service_watches(name)
+        listing = Listing(watches, key, instances.build, [], Covers.INSTANCES, may_be_cached=True, instances=instances)
+        return listing, options
 
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:

@@ -12,13 +12,12 @@ from typing import TypeVar
 from shoal.api.consul.query_options import NEAR_SELF, Options
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, own_service
-from shoal.api.facade.lookup import Lookup, filter_offers, find
+from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import HealthFilter, Instance, TagsByService, limit_repeats
 from shoal.node.runtime.scheduler import Steps, gather, sort
 from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
-from shoal.protocol.ulid import MemberId
 
 Listed = TypeVar("Listed")
 NodeFilter = Callable[[CatalogNode], bool]
@@ -33,11 +32,6 @@ class Directory:
         self._catalog = facade.catalog
         self._options = options
         self._only = only
-
-    @property
-    def is_narrowed(self) -> bool:
-        """Whether it hides nodes that the request's options select, so that its results must not be cached."""
-        return self._only is not None
 
     def _shows(self, node: CatalogNode) -> bool:
         return self._only is None or self._only(node)
@@ -70,17 +64,10 @@ class Directory:
     def instances(self, lookup: Lookup, *, with_checks: bool) -> Steps[list[Instance]]:
         """Return the instances that a lookup finds on the nodes with the requested metadata."""
         instances = (yield from find(self._facade, lookup, with_checks=with_checks)).instances
-        if self._options.node_meta or self.is_narrowed:
+        if self._options.node_meta or self._only is not None:
             instances = yield from gather(instances, lambda one: self._wants(one.node))
         yield from limit_repeats([one.node_checks for one in instances])
         return (yield from self._ordered(instances, lambda one: one.node))
-
-    def node_instances(self, lookup: Lookup, id: MemberId) -> Steps[list[Instance]]:
-        """Like `instances`, for one node and with all its checks."""
-        offer = self._catalog.offer(lookup.service, id)
-        if offer is None or not self._options.wants(offer[0]):
-            return []
-        return (yield from filter_offers(self._catalog, lookup, [offer]))
 
     def node(self, name: str) -> CatalogNode | None:
         """Find a node by name, ignoring case and the `node-meta` option."""

@@ -1,21 +1,20 @@
 """The health routes: checks, and service instances with their checks. All are blocking queries."""
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from shoal.api.consul.answers import Checks, HealthEntries
 from shoal.api.consul.catalog.directory import Directory, node_watches, read_lookup, selection_watches
-from shoal.api.consul.catalog.instance_cache import InstanceCache
+from shoal.api.consul.catalog.instance_list import InstanceList
 from shoal.api.consul.catalog.listing import Covers, Listing, Plan
 from shoal.api.consul.filters import CHECK, ENTRY
 from shoal.api.consul.handlers import NODE_NAME_MISSING
 from shoal.api.consul.query_options import Options, read_options
 from shoal.api.consul.request import path_parameter
-from shoal.api.consul.serialize import check_shape
-from shoal.api.facade import Facade
+from shoal.api.consul.serialize import check_shape, entry_shapes
 from shoal.api.facade.catalog import TopicWatch, redact_checks
 from shoal.api.facade.tokens import Scope
-from shoal.api.http.auth import Access
 from shoal.api.http.encoding import JsonList
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import operation
@@ -34,10 +33,6 @@ def _list_checks(checks: Iterable[ListedCheck], request: Request, options: Optio
 
 class HealthRoutes(Handlers):
     """/v1/health."""
-
-    def __init__(self, facade: Facade, access: Access) -> None:
-        super().__init__(facade, access)
-        self._instances = InstanceCache(facade.catalog)
 
     @operation(Scope.SERVICE_READ, *LISTING, answer=Checks, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:
@@ -87,13 +82,15 @@ class HealthRoutes(Handlers):
         is_passing = options.query.switch("passing", "Invalid value for ?passing")
         path_parameter(name, request, SERVICE_NAME_MISSING)
         lookup = read_lookup(name, options, only_passing=is_passing)
-        is_peered = bool(options.query.first("peer"))  # Shoal has no peered clusters, so the result is empty
-
-        def build(directory: Directory) -> JsonList | Steps[JsonList]:
-            if is_peered:
-                return JsonList(())
-            return self._instances.build(directory, lookup, options, is_redacted=request.is_redacted)
-
-        key = ("health service", name.lower(), lookup.tags, is_passing, is_peered)
         covers = Covers.OTHER if is_passing else Covers.INSTANCES  # no instance of a failed member passes
-        return Listing(lookup.watches, key, build, [], covers, may_be_cached=True, shows_checks=True), options
+        if options.query.first("peer"):  # Shoal has no peered clusters, so the result is empty
+            return Listing(
+                lookup.watches, ("peer", name.lower()), lambda _: [], [], covers, may_be_cached=True
+            ), options
+        serialize = partial(entry_shapes, is_redacted=request.is_redacted)
+        instances = InstanceList(lookup, options, serialize, with_checks=True)
+        key = ("health service", name.lower(), lookup.tags, is_passing)
+        listing = Listing(
+            lookup.watches, key, instances.build, [], covers, may_be_cached=True, shows_checks=True, instances=instances
+        )
+        return listing, options

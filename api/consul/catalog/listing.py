@@ -20,10 +20,11 @@ import msgspec
 import trio
 
 from shoal.api.consul.catalog.directory import Directory, NodeFilter
+from shoal.api.consul.catalog.instance_list import EncodedList, InstanceList
 from shoal.api.consul.query_options import Options
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
-from shoal.api.facade.response_cache import ResponseCache
+from shoal.api.facade.service_health import HealthFilter
 from shoal.api.http.auth import Access
 from shoal.api.http.blocking import (
     build_with_backoff,
@@ -33,13 +34,14 @@ from shoal.api.http.blocking import (
     require_servable,
     require_sync,
 )
-from shoal.api.http.cache import RECENT_S
+from shoal.api.http.cache import RECENT_S, entry_size
 from shoal.api.http.encoding import write_json
 from shoal.api.http.handlers import Handlers
 from shoal.api.http.operation import ATTRIBUTE, operation_of
 from shoal.api.http.pipeline import Read
 from shoal.api.http.request import Request
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, Problem, Response
+from shoal.api.http.service_cache import ServiceCache, Slot, may_take_slot
 from shoal.node.runtime.scheduler import Backoff, Steps
 from shoal.protocol.catalog.read_policy import Api, Decision, Result
 
@@ -58,6 +60,8 @@ EMPTY_BODY: Final = re.compile(rb'(\[\s*]|{\s*}|null|{\s*"Node":\s*null,.*)\s*',
 
 CACHE_HEADERS: Final = (("X-Cache", "HIT"), ("Age", "0"))
 """For `?cached`. Every response comes from local state, which gossip keeps current."""
+
+NOTHING_ENCODED: Final = EncodedList()
 
 
 class NotFound(msgspec.Struct, frozen=True):
@@ -93,6 +97,8 @@ class Listing(msgspec.Struct, frozen=True):
     shows_coordinates: bool = False
     shows_checks: bool = False
     """This node's checks appear with their current output, which changes without a new index."""
+    instances: InstanceList | None = None
+    """Set if the result is a list of one service's instances, which can be built and cached more cheaply."""
 
 
 Plan = tuple[Listing, Options]
@@ -109,6 +115,8 @@ class Content(msgspec.Struct):
     version: tuple[float, ...] = ()
     """The index, and whatever else the body depends on."""
     reuse_until: float = -inf
+    by_node: EncodedList = NOTHING_ENCODED
+    """What the next version can reuse."""
     _header_values: tuple[str, bool] | None = None
     _response: Response | None = None
 
@@ -141,12 +149,22 @@ class Content(msgspec.Struct):
         return self._response
 
 
+def _slot_of(request: Request, listing: Listing, options: Options) -> Slot | None:
+    """Return the slot that a response may take in the cache. The order by distance is outdated too soon for one."""
+    if listing.instances is None or options.near or not may_take_slot(request, is_pretty=options.is_pretty):
+        return None
+    lookup = listing.instances.lookup
+    selects = lookup.tags or lookup.health is not HealthFilter.ANY or options.node_meta or options.filter_text
+    is_redacted = listing.shows_checks and request.is_redacted
+    return Slot(lookup.service.lower(), request.rule, lookup.datacenter, is_plain=not (selects or is_redacted))
+
+
 class Lister(Handlers):
     """Serves listings from one cache."""
 
     def __init__(self, facade: Facade, access: Access) -> None:
         super().__init__(facade, access)
-        self._cache: ResponseCache[Content] = ResponseCache()
+        self._cache: ServiceCache[Content] = ServiceCache(facade.catalog)
         self._backoff = Backoff()
         self._leader_header: tuple[int, str] = (-1, "")
 
@@ -208,8 +226,8 @@ class Lister(Handlers):
                 trio.current_time() // RECENT_S,
             )
         if listing.shows_checks:
-            version += (self._facade.services.result_count,)
-        cached = self._cache.find(key, None)
+            version += (self._local_result_count(listing),)
+        cached = self._cache.find(key)
         if cached is not None and cached.version == version:
             return cached
         if cached is not None and options.index:
@@ -218,17 +236,28 @@ class Lister(Handlers):
                 return cached
             require_delay(request, reuse_s)
         wait_s = options.wait_s if options.index else 0.0
-        steps = self._build(listing, options, index)
+        steps = self._build(listing, options, index, cached)
         content = yield from build_with_backoff(request, self._backoff, key, version, wait_s, steps)
         content.version = version
         size = len(content.body)
         if size >= LARGE_SIZE:
             share = min(1.0, size / (FULL_REUSE_FACTOR * LARGE_SIZE))
             content.reuse_until = trio.current_time() + share * size * REUSE_S_PER_BYTE
-        self._cache.keep(key, None, content, size + len(options.filter_text))
+        memory = entry_size(request, content.body) + content.by_node.overhead
+        self._cache.keep(key, content, memory, _slot_of(request, listing, options))
         return content
 
-    def _build(self, listing: Listing, options: Options, index: int) -> Steps[Content]:
+    def _local_result_count(self, listing: Listing) -> int:
+        if listing.instances is None:
+            return self._facade.services.result_count
+        return self._facade.catalog.local_result_count(listing.instances.lookup.service)
+
+    def _build(self, listing: Listing, options: Options, index: int, previous: Content | None = None) -> Steps[Content]:
+        if listing.instances is not None:
+            reusable = NOTHING_ENCODED if previous is None else previous.by_node
+            encoded = yield from listing.instances.encode(self._facade.catalog, reusable)
+            if encoded is not None:
+                return Content(200, JSON_TYPE, encoded.body, index, by_node=encoded)
         return (yield from Content.of(listing.build(Directory(self._facade, options)), index, options.is_pretty))
 
     def _classify(self, listing: Listing, options: Options, *, is_empty: bool = False) -> Steps[Result]:

@@ -1,12 +1,11 @@
 """An expensive response is not rebuilt at once for the clients that watch it."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable
 
 import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.api.facade.catalog import Offer
 from shoal.node.runtime.scheduler import BACKOFF_FACTOR, BACKOFF_MAX_S
 from tests.api.http_client import fetch_app
 from tests.shoal.agent.catalog_harness import CatalogHarness
@@ -29,19 +28,17 @@ async def test_blocking_queries_back_off_from_an_expensive_response(
     """A request with an index backs off once, within its wait time; one without is answered at once."""
     harness = CatalogHarness()
     app, view = harness.apps()[not is_consul], harness.view
-    instances, datacenters = view.instances, view.datacenters
 
-    def slow_instances(name: str) -> Iterator[Offer]:
-        autojump_clock.jump(BUILD_S)
-        return instances(name)
+    def slowed(read: Callable[..., object]) -> Callable[..., object]:
+        def call(*arguments: object) -> object:
+            autojump_clock.jump(BUILD_S)
+            return read(*arguments)
 
-    def slow_datacenters() -> Iterable[str]:
-        autojump_clock.jump(BUILD_S)
-        return datacenters()
+        return call
 
     # Each route calls one of these, once per build.
-    monkeypatch.setattr(view, "instances", slow_instances)
-    monkeypatch.setattr(view, "datacenters", slow_datacenters)
+    for name in ("instances", "node_versions", "datacenters"):
+        monkeypatch.setattr(view, name, slowed(getattr(view, name)))
 
     async def delay_s(tag: str, query: str) -> float:
         await trio.sleep(BUILD_S)  # the scheduler pauses for as long as the previous build took

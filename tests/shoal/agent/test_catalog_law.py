@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from quart_trio import QuartTrio
 
 from shoal.api.facade import response_cache
+from shoal.api.http import service_cache
 from shoal.protocol.ulid import format_ulid
 from tests.api.http_client import HttpResponse, fetch_app
 from tests.shoal.agent.catalog_actions import ACTS, act, begun
@@ -67,6 +68,7 @@ async def test_index_grows_with_every_change_and_never_decreases(
     monkeypatch: pytest.MonkeyPatch, acts: list[tuple[Any, ...]], paths: list[str]
 ) -> None:
     monkeypatch.setattr(response_cache, "ENTRIES_MAX", 0)
+    monkeypatch.setattr(service_cache, "QUERY_SIZE_MAX", -1)  # no response gets a slot
     harness = begun()
     apps = harness.apps()
     before: dict[str, tuple[int, Any]] = {}
