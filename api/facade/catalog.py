@@ -17,6 +17,7 @@ from uuid import UUID
 import msgspec
 import trio
 
+from shoal.api.facade.memo import Memo
 from shoal.node.cluster.tags import RESERVED_TAGS
 from shoal.node.node import Node
 from shoal.node.services.address_index import Holder
@@ -90,6 +91,13 @@ class TopicWatch(msgspec.Struct, frozen=True):
         return TopicWatch(self.kind, self.name, datacenter)
 
 
+class _Alive(msgspec.Struct, frozen=True):
+    """The gossip addresses of a datacenter's alive members."""
+
+    leader: str = ""
+    addresses: tuple[str, ...] = ()
+
+
 class CatalogView:
     """Queries and watches of the catalog."""
 
@@ -100,11 +108,16 @@ class CatalogView:
         self.datacenter = node.config.datacenter
         self.completeness = node.completeness
         """What may be served. A change increases the facade's generation, and the indexes that it affects."""
+        self._datacenters: Memo[tuple[str, ...]] = Memo()
+        self._alive: Memo[dict[str, _Alive]] = Memo()
 
     # --- nodes ----------------------------------------------------------------------------------
 
     def datacenters(self) -> tuple[str, ...]:
         """Return all datacenters: this node's first, then the others by name. Each has one spelling."""
+        return self._datacenters.get(self.index(TopicWatch("nodes")), self._read_datacenters)
+
+    def _read_datacenters(self) -> tuple[str, ...]:
         return tuple(distinct_datacenters(self._catalog.datacenters(), preferred=[self.datacenter]))
 
     def external_datacenters(self) -> set[str]:
@@ -377,7 +390,7 @@ class CatalogView:
 
     def leader(self, datacenter: str) -> str:
         """Return the address of the oldest alive member in a datacenter, or an empty string."""
-        return next(self._addresses(sorted(self._catalog.alive_in(datacenter))), "")
+        return self._alive_in(datacenter).leader
 
     def has_leader(self) -> bool:
         """Return whether the catalog has synced and any member is alive."""
@@ -405,10 +418,20 @@ class CatalogView:
 
     def alive_addresses(self, datacenter: str) -> Sequence[str]:
         """Return the addresses of all alive members in a datacenter, sorted."""
-        return sorted(self._addresses(self._catalog.alive_in(datacenter)))
+        return self._alive_in(datacenter).addresses
 
-    def _addresses(self, ids: Sequence[MemberId]) -> Iterator[str]:
-        return (str(member.address) for member in map(self._node.membership.get, ids) if member is not None)
+    def _alive_in(self, datacenter: str) -> _Alive:
+        version = (self.index(TopicWatch("nodes")), self.index(TopicWatch("availability")))
+        return self._alive.get(version, self._read_alive).get(datacenter.lower(), _Alive())
+
+    def _read_alive(self) -> dict[str, _Alive]:
+        members = self._catalog.nodes.members
+        oldest_first: dict[str, list[str]] = {}
+        for id in sorted(members):
+            member = members[id]
+            if not member.is_failed:
+                oldest_first.setdefault(member.datacenter.lower(), []).append(str(member.address))
+        return {name: _Alive(addresses[0], tuple(sorted(addresses))) for name, addresses in oldest_first.items()}
 
 
 def redact_checks(checks: Iterable[ListedCheck], is_redacted: bool) -> Iterable[ListedCheck]:

@@ -2,16 +2,18 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from functools import cache
+from functools import cache, partial
 
-from shoal.api.facade.exporters import choose_exporters, read_candidates
+from shoal.api.facade.catalog import TopicWatch
+from shoal.api.facade.exporters import read_own_exports
 from shoal.api.facade.members import MemberView
+from shoal.api.facade.memo import Memo
 from shoal.api.facade.metric_types import LargeGauge, Metric, Row, gauge, gauge_by
 from shoal.api.facade.status.reachability import dead_datacenters
 from shoal.api.facade.status.self_check import Subjects
 from shoal.api.facade.status.services import ServiceHealth
 from shoal.api.facade.status.tally import ANYWHERE, ServiceKey, Tally
-from shoal.api.facade.view_metrics import measure_view
+from shoal.api.facade.view_metrics import ViewSummary, measure_view, summarize_view
 from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.status import Status
@@ -25,6 +27,8 @@ class CatalogMetrics:
         self._facade = facade
         self._down_since: dict[ServiceKey, float] = {}
         """The first scrape of each outage that the latest scrape has found, on the engine's clock."""
+        self._is_exporter: Memo[Callable[[str], bool]] = Memo()
+        self._summary: Memo[ViewSummary] = Memo()
 
     def can_judge(self, datacenter: str) -> bool:
         """Return whether this node's view of a datacenter is complete enough to alert on."""
@@ -38,10 +42,9 @@ class CatalogMetrics:
 
     def measure(self, *, with_services: bool) -> Steps[tuple[Metric | LargeGauge, ...]]:
         """Collect the metrics of this node's view, and those of the datacenters that it exports."""
-        candidates = yield from read_candidates(self._node)
-
-        def is_exporter(datacenter: str) -> bool:
-            return self._node.membership.own_id in choose_exporters(candidates, datacenter)
+        version = (self._node.generation, self._facade.catalog.index(TopicWatch("services")))
+        is_exporter = yield from self._is_exporter.get_in_steps(version, partial(read_own_exports, self._node))
+        summary = yield from self._summary.get_in_steps(version, partial(summarize_view, self._node))
 
         @cache
         def exports(datacenter: str) -> bool:
@@ -62,7 +65,7 @@ class CatalogMetrics:
         dead = set(dead_datacenters(members))
         verdicts = yield from self._verdicts(health, judged, dead, is_complete=with_services)
         return (
-            *(yield from measure_view(self._node)),
+            *(yield from measure_view(self._node, summary)),
             *_failed_members(members, trusted),
             *_datacenters(members, health, counted, dead),
             *verdicts,

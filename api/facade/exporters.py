@@ -10,7 +10,8 @@ more or fewer exporters. The ranking prefers, in this order:
 """
 
 import heapq
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import cache
 from typing import Final, NamedTuple
 
 from shoal.node.node import Node
@@ -42,6 +43,17 @@ def read_candidates(node: Node) -> Steps[list[Candidate]]:
             candidates.append(Candidate(member.id, datacenter_of(member).lower(), offers_metrics))
         yield
     return candidates
+
+
+def read_own_exports(node: Node) -> Steps[Callable[[str], bool]]:
+    """Return a function that tells whether this node exports a lowercase datacenter. It ranks each one only once."""
+    candidates = yield from read_candidates(node)
+
+    @cache
+    def is_exporter(datacenter: str) -> bool:
+        return node.membership.own_id in choose_exporters(candidates, datacenter)
+
+    return is_exporter
 
 
 def choose_exporters(candidates: Iterable[Candidate], datacenter: str) -> list[MemberId]:

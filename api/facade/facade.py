@@ -18,6 +18,7 @@ from shoal.api.facade.keys import Keys
 from shoal.api.facade.license import Licensing
 from shoal.api.facade.log import LogHistory
 from shoal.api.facade.members import Members
+from shoal.api.facade.memo import Memo
 from shoal.api.facade.metric_types import Metric
 from shoal.api.facade.metrics import DnsStats, HandlerStats, measure, measure_certificate, measure_dns, measure_handlers
 from shoal.api.facade.peers import Peers
@@ -165,9 +166,13 @@ class Facade:
         self.renewal = self._node.open_renewal()
         return self.renewal
 
+    @cached_property
+    def _protocol_stats(self) -> Memo[dict[str, str]]:
+        return Memo()
+
     def stats(self) -> dict[str, dict[str, str]]:
         """Return the statistics that `shoal info` shows, by group."""
-        return read_stats(self._node)
+        return read_stats(self._node, self._protocol_stats)
 
     def metrics(self) -> tuple[Metric, ...]:
         """Collect the node's metrics."""

@@ -9,6 +9,7 @@ import msgspec
 from shoal.api.answers.members import ExplanationAnswer
 from shoal.api.facade.excuses import Excuse, excuse_of
 from shoal.api.facade.explain import explain
+from shoal.api.facade.memo import Memo
 from shoal.node.cluster.tags import RESERVED_TAGS, with_reserved_tags
 from shoal.node.node import Node
 from shoal.node.view.datacenters import datacenter_of
@@ -94,8 +95,7 @@ class Members:
         self._node = node
         self._list = node.member_list
         self.local_id = format_ulid(node.membership.own_id)
-        self._overview: tuple[int, Overview] | None = None
-        """Cached with the generation that it was computed for."""
+        self._overview: Memo[Overview] = Memo()
 
     @property
     def agreeing(self) -> int:
@@ -166,10 +166,7 @@ class Members:
 
     def overview(self) -> Overview:
         """Summarize the list."""
-        generation = self._node.generation
-        if self._overview is None or self._overview[0] != generation:
-            self._overview = (generation, _summarize(self._list.statuses()))
-        return self._overview[1]
+        return self._overview.get(self._node.generation, lambda: _summarize(self._list.statuses()))
 
     def changed_since(self, version: int | None) -> tuple[int, list[MemberId] | None]:
         """Return the list's version, and who changed since an earlier one; None means that anyone may have."""

@@ -10,7 +10,6 @@ from shoal.node.process import log_queue
 from shoal.node.runtime.host import wall_time
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.path_condition import PathCondition
-from shoal.protocol.status import Status
 from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.ulid import format_ulid
 
@@ -136,9 +135,7 @@ def _services(node: Node) -> tuple[Metric, ...]:
 
 
 def _membership(node: Node) -> tuple[Metric, ...]:
-    counts = dict.fromkeys((status.value for status in Status), 0)
-    for member in node.membership:
-        counts[member.status.value] += 1
+    counts = {status.value: count for status, count in node.membership.status_counts().items()}
     return (
         gauge_by("shoal_members", "Members known to this node, by status.", "status", counts),
         gauge("shoal_isolated", "1 if this node has lost all of two or more peers to silence.", node.is_isolated),

@@ -2,6 +2,7 @@
 
 import platform
 
+from shoal.api.facade.memo import Memo
 from shoal.node.node import Node
 from shoal.protocol.status import Status
 from shoal.protocol.version import common_version
@@ -10,20 +11,20 @@ OUTDATED_SHOWN = 5
 """How many members with an older protocol version are listed by name."""
 
 
-def read_stats(node: Node) -> dict[str, dict[str, str]]:
-    """Return the statistics by group, all as text."""
+def read_stats(node: Node, protocol: Memo[dict[str, str]]) -> dict[str, dict[str, str]]:
+    """Return the statistics by group, all as text. `protocol` keeps the group that takes a scan of the members."""
     context = node.engine.context
     counters = node.engine.counters
     traffic = node.driver.datagrams.traffic
-    statuses = [member.status for member in node.membership]
+    counts = node.membership.status_counts()
     keyring = node.driver.keyring
     return {
         "gossip": {
-            "members": str(len(statuses)),
-            "alive": str(statuses.count(Status.ALIVE)),
-            "suspect": str(statuses.count(Status.SUSPECT)),
-            "failed": str(statuses.count(Status.FAILED)),
-            "left": str(statuses.count(Status.LEFT)),
+            "members": str(len(node.membership)),
+            "alive": str(counts[Status.ALIVE]),
+            "suspect": str(counts[Status.SUSPECT]),
+            "failed": str(counts[Status.FAILED]),
+            "left": str(counts[Status.LEFT]),
             "awareness": str(context.awareness.score),
             "incarnation": str(node.engine.local.incarnation),
             "view_hash": f"{context.membership.hash.hint:016x}",
@@ -38,7 +39,7 @@ def read_stats(node: Node) -> dict[str, dict[str, str]]:
             "stalls": str(counters.stalls),
             "profile": node.config.profile,
         },
-        "protocol": _protocol(node),
+        "protocol": dict(protocol.get(node.generation, lambda: _protocol(node))),
         "keyring": {"keys": str(len(keyring.key_ids)), "primary": keyring.primary.hex()},
         "net": {
             "datagrams_in": str(traffic.datagrams_in),

@@ -7,7 +7,7 @@ a name. Caches and copies of the list therefore follow `generation` and `changed
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Iterator, MutableMapping
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from dataclasses import replace
 from enum import Enum, auto
 from itertools import islice
@@ -106,6 +106,8 @@ class Membership:
         """Grows whenever a member is added or removed, or its record, status or shown name changes."""
         self._changed: deque[MemberId] = deque(maxlen=CHANGED_MAX)
         """The member that each of the latest generations changed."""
+        self._counted: tuple[int, Mapping[Status, int]] | None = None
+        """The latest result of `status_counts`, with its generation."""
         self.revocations = Revocations(self.hash)
         self.facts = Facts(self.hash, own_id, self._serf_status)
         self.admission = Admission(settings, self.revocations.is_revoked, lambda: self.seats_taken, self._holds_seat)
@@ -122,6 +124,13 @@ class Membership:
     def live_count(self) -> int:
         """The number of alive and suspect members, including this node."""
         return self._live.count
+
+    def status_counts(self) -> Mapping[Status, int]:
+        """Return how many members have each status. They are counted again only after a change."""
+        if self._counted is None or self._counted[0] != self.generation:
+            statuses = [member.status for member in self]
+            self._counted = (self.generation, {status: statuses.count(status) for status in Status})
+        return self._counted[1]
 
     @property
     def seats_taken(self) -> int:

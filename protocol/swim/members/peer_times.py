@@ -15,7 +15,7 @@ RTT_WEIGHT = 0.25
 class PeerTimes:
     """This node's measurements of one member."""
 
-    __slots__ = ("agreed_at", "differs", "is_relayed", "is_silent", "lagged_at", "latest_s", "resumed_at", "rtt_s")
+    __slots__ = ("agreed_at", "is_relayed", "is_silent", "lagged_at", "latest_s", "resumed_at", "rtt_s")
 
     def __init__(self) -> None:
         self.rtt_s: float | None = None
@@ -24,8 +24,6 @@ class PeerTimes:
         """The most recent samples for network coordinates, oldest first."""
         self.agreed_at = -inf
         """When the member last reported the same view hash as ours."""
-        self.differs = False
-        """Whether its view hash differed while gossip was quiet, and no sync has reconciled the views since."""
         self.is_silent = False
         """Whether its last probe failed and it has not answered one in time since."""
         self.is_relayed = False
@@ -45,12 +43,14 @@ class PeerTimes:
 class TimesTable:
     """`PeerTimes` by member id, for the members that were probed or have responded."""
 
-    __slots__ = ("_held", "find")
+    __slots__ = ("_held", "differing", "find")
 
     def __init__(self) -> None:
         self._held: dict[MemberId, PeerTimes] = {}
         self.find: Callable[[MemberId], PeerTimes | None] = self._held.get
         """Return a member's times; None if nothing was measured."""
+        self.differing: set[MemberId] = set()
+        """The members whose view hash differed while gossip was quiet, until a sync reconciles the views."""
 
     def __len__(self) -> int:
         return len(self._held)
@@ -78,3 +78,4 @@ class TimesTable:
     def forget(self, id: MemberId) -> None:
         """Drop the entry of a member that was removed from the list."""
         self._held.pop(id, None)
+        self.differing.discard(id)

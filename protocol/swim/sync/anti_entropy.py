@@ -79,7 +79,7 @@ class AntiEntropy:
         context.membership.facts.refill()  # equal hashes say nothing about the overflow store
         if view_hash == context.membership.hash.hint:
             times.agreed_at = now
-            times.differs = False
+            context.times.differing.discard(peer)
             self._record_agreement(now)
             if context.peers.needs_sync:  # everything has arrived, so no sync will start
                 context.emit(Synced(peer))
@@ -87,7 +87,7 @@ class AntiEntropy:
         self._record_difference(now)
         if not self.is_due(now):
             return
-        times.differs = True
+        context.times.differing.add(peer)
         pair = (context.membership.hash.hint, view_hash)
         if not self._is_useless(now, peer, pair):
             self._syncs.request(now, peer, SyncReason.VIEWS_DIFFER, pair)
@@ -153,8 +153,8 @@ class AntiEntropy:
         pair = None if own is None else own.pair
         if pair is not None and pair[0] == self._context.membership.hash.hint:
             put_bounded(self.settled, pair, None, SETTLED_MAX)
-        elif peer is not None and (times := self._context.times.find(peer)) is not None:
-            times.differs = False
+        elif peer is not None:
+            self._context.times.differing.discard(peer)
         if own is not None and pair is None:  # a reset after repair syncs would put many nodes in lockstep
             self._skipped = 0
 
