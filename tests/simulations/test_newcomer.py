@@ -7,12 +7,13 @@ import pytest
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Dial, Effect, Send
+from shoal.protocol.swim.gossip.broadcast_queue import CATCH_UP_SIZE_MAX, BroadcastQueue
 from shoal.protocol.swim.relay.ring import EVERYONE
 from shoal.protocol.wire.fact import Fact
 from shoal.protocol.wire.statement import Record, Statement
 from shoal.simulations.world import Node, ObjectTransport, Step, World
 from shoal.simulations.world.sealed_transport import SealedTransport
-from tests.simulations.playbook import all_alive, all_see
+from tests.simulations.playbook import all_alive, all_see, failures
 
 KEY = b"service"
 STEP_S = 0.000_1
@@ -145,6 +146,31 @@ def test_member_that_joins_another_cluster_spreads_its_list() -> None:
     world, left, right = two_clusters()
     world.join(left[0], right[0])
     assert world.run_until(lambda: all_alive(world.nodes), 1.5, 0.01) is not None
+
+
+class UnlimitedQueue(BroadcastQueue):
+    """The queue of 0.9.0 and older, which pass on every record that a sync brings."""
+
+    has_record_backlog = False
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_mixed", [False, True])
+def test_clusters_with_more_members_than_a_node_passes_on_merge_despite_loss(is_mixed: bool) -> None:
+    world = World(1, transport=ObjectTransport)
+    left = world.cluster(24)
+    right = world.cluster(24)
+    for node in world.nodes:
+        world.perform_request(node, node.engine.set_tags(world.now, {"padding": "x" * 250}, ()))
+    world.run(20.0)
+    assert sum(len(node.engine.local.record.raw) for node in left) > CATCH_UP_SIZE_MAX
+    for node in world.nodes[1::2] if is_mixed else ():
+        node.engine.gossip.queue.__class__ = UnlimitedQueue
+
+    world.network.loss = 0.1
+    world.join(left[0], right[0])
+    assert world.run_until(lambda: all(node.engine.membership.live_count == 48 for node in world.nodes), 8.0, 0.1)
+    assert not failures(world.nodes)
 
 
 def test_newcomer_merges_the_clusters_of_its_seeds() -> None:

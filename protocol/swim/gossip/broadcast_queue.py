@@ -17,6 +17,12 @@ from shoal.protocol.wire.statement import Accusation, Eviction, Record, Revocati
 
 BROADCASTS_MAX = 8_192
 """Beyond this size, the most transmitted claim is dropped. Syncs deliver what gossip does not."""
+CATCH_UP_SIZE_MAX = 8_000
+"""Queued bytes of records, or of accusations, beyond which a node that is catching up adds no more of them.
+
+A sync that brings a few records may have repaired a loss that other members share, so those are passed on. One that
+brings thousands, as after a restart, would keep the node gossiping for a quarter of an hour. This is about 32 records,
+and more than `anti_entropy.CONGESTED_SIZE`, so a member that lacks them too syncs at once and fetches the rest."""
 LOOK_AHEAD_MAX = 32
 """How many claims that do not fit are skipped before a packet counts as full."""
 KEYS_FACTOR = 2
@@ -70,6 +76,16 @@ class BroadcastQueue:
 
     def __len__(self) -> int:
         return len(self._sent)
+
+    @property
+    def has_record_backlog(self) -> bool:
+        """Whether the records that a sync brings are left to other members' syncs."""
+        return self.size - self.accusations_size > CATCH_UP_SIZE_MAX
+
+    @property
+    def has_accusation_backlog(self) -> bool:
+        """The same for the accusations of old failures."""
+        return self.accusations_size > CATCH_UP_SIZE_MAX
 
     def add(self, claim: Claim, sent: int = 0) -> None:
         """Queue a claim as if it had been sent that often. A record replaces all queued claims about its subject."""

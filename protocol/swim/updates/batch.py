@@ -35,6 +35,7 @@ class Batch:
         self.is_open = False
 
         # What the message contains. These are known before its first claim is merged.
+        self.is_from_sync = False
         self.accusation_ages_s: dict[Subject, int] = {}
         self.evicted: set[Subject] = set()
         self.presumed_failed: set[Subject] = set()
@@ -48,9 +49,10 @@ class Batch:
         self.has_newcomers = False
         """Whether a member has taken a seat. Seats are counted at the end, because a later claim may free one."""
 
-    def open(self, claims: Sequence[Claim], kinds: Container[type]) -> None:
+    def open(self, claims: Sequence[Claim], kinds: Container[type], *, is_from_sync: bool) -> None:
         """Look ahead at a message. `kinds` are the types of its statements; most messages need no search."""
         self.is_open = True
+        self.is_from_sync = is_from_sync
         if Eviction in kinds:
             self.evicted = _find_evicted(claims)
         if Accusation in kinds:
@@ -60,6 +62,7 @@ class Batch:
     def close(self) -> None:
         """Forget the message."""
         self.is_open = False
+        self.is_from_sync = False
         self.accusation_ages_s.clear()
         self.evicted.clear()
         self.presumed_failed.clear()

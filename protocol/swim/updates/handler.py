@@ -119,7 +119,7 @@ class UpdateHandler:
         A new member that arrives accused is an ordinary suspect for what remains of its timeout. If nothing remains, it
         is not announced, and users see it as failed while this node verifies that with its own suspicion.
         """
-        self._begin(claims)
+        self._begin(claims, is_from_sync=True)
         spreads = not is_bulk(claims)  # if the tree missed this node, it may have missed others
         forgotten = []
         for claim in claims:
@@ -140,7 +140,7 @@ class UpdateHandler:
 
     def accept_gossip(self, now: float, sender: MemberId, claims: Sequence[Claim]) -> None:
         """Merge the verified claims of a datagram like `accept_all`, but with the stricter rate limits for gossip."""
-        self._begin(claims)
+        self._begin(claims, is_from_sync=False)
         for claim in claims:
             statement = claim.statement
             if type(statement) is Fact:
@@ -155,11 +155,11 @@ class UpdateHandler:
         """How many new facts of other members have been merged."""
         return self._facts.merged_count
 
-    def _begin(self, claims: Sequence[Claim]) -> None:
+    def _begin(self, claims: Sequence[Claim], *, is_from_sync: bool) -> None:
         kinds = {type(claim.statement) for claim in claims}
         if Fact in kinds:
             self._facts.begin_message()
-        self._batch.open(claims, kinds)
+        self._batch.open(claims, kinds, is_from_sync=is_from_sync)
 
     def _end(self, now: float) -> None:
         """Do the work that had to wait for the last claim of a message."""

@@ -95,7 +95,7 @@ class RecordHandler:
         """Queue a record for gossip, unless there is a reason not to."""
         queue = self._gossip.queue
         # A record that is still queued may carry other changes, so the new one has to take its place.
-        if self._is_part_of_mass_return(now, record, applied) and not queue.has_record(record.id):
+        if self._is_left_to_syncs(now, record, applied) and not queue.has_record(record.id):
             queue.drop(record.id)
             return
         if applied.record_before is None and self._is_old_news(record):
@@ -104,14 +104,17 @@ class RecordHandler:
             return
         self._gossip.broadcast(now, claim)
 
-    def _is_part_of_mass_return(self, now: float, record: Record, applied: MergeResult) -> bool:
-        """Return whether a record is one of the many refutations after a partition, which nodes fetch for themselves.
+    def _is_left_to_syncs(self, now: float, record: Record, applied: MergeResult) -> bool:
+        """Return whether a record is one of so many that the nodes that lack them are better served by a sync.
 
-        The refutation of a suspect is excluded, because other nodes need it before their suspicions expire.
+        Those are the refutations after a partition, and the records with which this node catches up. The refutation of
+        a suspect is excluded, because other nodes need it before their suspicions expire.
         """
-        if now >= self._context.mass_return_until or applied.status_before is Status.SUSPECT:
+        if applied.status_before is Status.SUSPECT:
             return False
-        return _is_refutation(applied.record_before, record)
+        if self._batch.is_from_sync and self._gossip.queue.has_record_backlog:
+            return True
+        return now < self._context.mass_return_until and _is_refutation(applied.record_before, record)
 
     def _is_old_news(self, record: Record) -> bool:
         """Return whether the first record that this node has of a member is news only to this node."""
