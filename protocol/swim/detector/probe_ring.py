@@ -98,7 +98,7 @@ class ProbeOrder:
                 return None
 
     def _successors(self) -> list[MemberId]:
-        """Return the closest available successors. They are cached, because finding them sorts the member list."""
+        """Return the closest available successors. They are cached, because finding them copies the ring."""
         context = self._context
         is_available = context.membership.is_available
         if not self._cached_successors or not all(map(is_available, self._cached_successors)):

@@ -7,6 +7,7 @@ revocation removes the contact.
 
 from collections.abc import Callable, Iterable, MutableMapping
 from hashlib import blake2b
+from itertools import takewhile
 from math import floor, inf, log2
 from typing import cast
 
@@ -54,6 +55,7 @@ class AddressBook:
         """Least recent first."""
         self._attempts: dict[MemberId, int] = {}
         self._failed_at: dict[MemberId, float] = {}
+        """Earliest first."""
         self._due = TimerQueue()
         """The next retry of each contact."""
         self._losses = ContactLosses(probe_interval_s)
@@ -138,13 +140,14 @@ class AddressBook:
         contact = self._contacts.get(id)
         if contact is not None:
             self._shortest.arm(contact.member_s, Timer.RETRY, id)
+        self._failed_at.pop(id, None)
         self._failed_at[id] = now
         self._losses.add(id, missing_since)
         self.try_from(id, now + RETRY_FIRST_INTERVALS * self._probe_interval_s)
 
     def failed_since(self, at: float) -> list[MemberId]:
         """Return the members that failed at or after a time."""
-        for id in [id for id, failed_at in self._failed_at.items() if failed_at < at]:
+        for id in list(takewhile(lambda id: self._failed_at[id] < at, self._failed_at)):
             del self._failed_at[id]
         return list(self._failed_at)
 

@@ -9,6 +9,7 @@ completes a handshake on a stream dialed there. Until then:
 """
 
 from collections.abc import Callable, Mapping
+from itertools import islice
 from random import Random
 
 from shoal.protocol.address import Address
@@ -18,6 +19,8 @@ from shoal.protocol.ulid import MemberId
 
 ASKED_MAX = 4_096
 """Pending challenges. Beyond this the oldest is dropped and its member is challenged again."""
+CANDIDATES_MAX = 32
+"""Proven members that are tried at random for a gossip round. All are read only if too few of those are live."""
 
 Credit = Callable[[MemberId], int]
 """Returns how many payload bytes may be sent in response to a peer with an unproven address."""
@@ -89,5 +92,10 @@ class AddressProofs:
 
     def sample(self, rng: Random, count: int, is_live: Callable[[MemberId], bool]) -> list[MemberId]:
         """Choose up to `count` live members at random among those whose addresses are proven."""
+        if len(self._proven) > CANDIDATES_MAX:
+            candidates = rng.sample(list(self._proven), CANDIDATES_MAX)
+            chosen = list(islice(filter(is_live, candidates), count))
+            if len(chosen) == count:
+                return chosen
         proven = [id for id in self._proven if is_live(id)]
         return rng.sample(proven, min(count, len(proven)))

@@ -3,14 +3,19 @@
 Without `Settings.link_timeout_s`, every member counts as local.
 """
 
+from collections import defaultdict
 from collections.abc import Sequence
 from random import Random
 
 from shoal.protocol.status import Status
+from shoal.protocol.swim.members.live_set import LiveSet
 from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from shoal.protocol.wire.statement import Accusation, Record
+
+_Group = tuple[str, Status]
+"""A datacenter, and the status of some of its available members."""
 
 
 class Datacenters:
@@ -20,7 +25,8 @@ class Datacenters:
         self._membership = membership
         self.is_enabled = membership.settings.link_timeout_s is not None
         self._generation: int | None = None
-        self._members: dict[tuple[str, Status], list[MemberId]] = {}
+        self._members: defaultdict[_Group, LiveSet] = defaultdict(_no_members)
+        self._groups: dict[MemberId, _Group] = {}
 
     def name_of(self, id: MemberId) -> str:
         """Return a member's datacenter, or an empty string if it is not listed."""
@@ -62,19 +68,34 @@ class Datacenters:
 
     def sample_neighbors(self, rng: Random, id: MemberId, count: int, status: Status = Status.ALIVE) -> list[MemberId]:
         """Sample up to `count` other members of a member's datacenter. None of them is restarting."""
-        members = self._find(self.name_of(id), status)
-        sampled = rng.sample(members, min(count + 1, len(members)))
-        return [other for other in sampled if other != id][:count]
+        return self._find(self.name_of(id), status).sample(rng, count, frozenset((id,)))
 
-    def _find(self, name: str, status: Status) -> list[MemberId]:
+    def _find(self, name: str, status: Status) -> LiveSet:
         membership = self._membership
         if self._generation != membership.generation:
+            changed = None if self._generation is None else membership.changed_since(self._generation)
             self._generation = membership.generation
-            self._members = {}
-            for id in filter(membership.is_available, membership.live_ids()):
-                if (member := membership.get(id)) is not None:
-                    self._members.setdefault((self.name_of(id), member.status), []).append(id)
-        return self._members.get((name, status), [])
+            for id in (*self._groups, *membership.live_ids()) if changed is None else changed:
+                member = membership.get(id) if membership.is_available(id) else None
+                self._move(id, None if member is None else (self.name_of(id), member.status))
+        return self._members.get((name, status)) or _no_members()
+
+    def _move(self, id: MemberId, group: _Group | None) -> None:
+        former = self._groups.get(id)
+        if former == group:
+            return
+        if former is not None:
+            del self._groups[id]
+            self._members[former].remove(id)
+            if not self._members[former]:
+                del self._members[former]
+        if group is not None:
+            self._groups[id] = group
+            self._members[group].add(id)
+
+
+def _no_members() -> LiveSet:
+    return LiveSet({}, (), ())
 
 
 def datacenter_in(record: Record) -> str:

@@ -24,6 +24,9 @@ class Shares:
         self._own_id = own_id
         self._status_of = status_of
         self._weights: dict[MemberId, int] = {}
+        self._away: set[MemberId] = set()
+        """The owners with a weight that have failed or left."""
+        self._away_total = 0
         self._heap: list[_Rank] | None = None
         """The ranks of the other owners, built on demand. It may contain stale entries."""
 
@@ -33,20 +36,32 @@ class Shares:
 
     def alive_total(self) -> int:
         """Return the weight of the owners that are alive."""
-        return sum(weight for owner, weight in self._weights.items() if self._status_of(owner) is Status.ALIVE)
+        return self.total - self._away_total
 
     def add(self, owner: MemberId, delta: int) -> None:
         """Change an owner's weight."""
         self.total += delta
-        weight = self._weights.pop(owner, 0) + delta
+        before = self._weights.pop(owner, 0)
+        weight = before + delta
+        if owner in self._away:
+            self._away_total += delta
         if weight:
             self._weights[owner] = weight
-        if self._heap is not None:
+        else:
+            self._away.discard(owner)
+        if not before or self._heap is not None:
             self.rerank(owner)
 
     def rerank(self, owner: MemberId) -> None:
         """Record that an owner's status may have changed."""
-        if self._heap is None or owner == self._own_id or owner not in self._weights:
+        weight = self._weights.get(owner)
+        if weight is None:
+            return
+        is_away = self._status_of(owner) is not Status.ALIVE
+        if is_away != (owner in self._away):
+            self._away ^= {owner}
+            self._away_total += weight if is_away else -weight
+        if self._heap is None or owner == self._own_id:
             return
         heappush(self._heap, self._rank(owner))
         if len(self._heap) > STALE_MIN + 4 * len(self._weights):

@@ -3,7 +3,7 @@
 Ids from a shared view are not copied. The set stores only which of them are absent.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator, Mapping, Sequence
 from heapq import merge
 from itertools import chain
@@ -22,7 +22,7 @@ ring_position = itemgetter(slice(TIME_SIZE, None))
 class LiveSet:
     """A set of ids whose order depends only on the operations applied, which keeps simulations deterministic."""
 
-    __slots__ = ("_absent", "_base", "_ids", "_index", "_own", "_ring", "count")
+    __slots__ = ("_absent", "_base", "_ids", "_index", "_own", "_own_ring", "_ring", "count")
 
     def __init__(self, base: Mapping[MemberId, object], ids: tuple[MemberId, ...], ring: tuple[MemberId, ...]) -> None:
         """Start with `ids`, which are the keys of `base`. `ring` has them in ring order. None of these is modified."""
@@ -34,6 +34,8 @@ class LiveSet:
         self._own: list[MemberId] = []
         self._index: dict[MemberId, int] = {}
         """The position of each id in `_own`."""
+        self._own_ring: list[MemberId] | None = None
+        """`_own` in ring order. It is kept from the first call of `after`."""
         self.count = len(ids)
 
     def __len__(self) -> int:
@@ -50,7 +52,9 @@ class LiveSet:
     def after(self, start: MemberId) -> Iterator[MemberId]:
         """Return all ids in ring order, beginning after `start`. Later changes do not affect the result."""
         origin = ring_position(start)
-        own = _rotate(sorted(self._own, key=ring_position), origin)
+        if self._own_ring is None:
+            self._own_ring = sorted(self._own, key=ring_position)
+        own = _rotate(self._own_ring.copy(), origin)
         if not self._ring:
             return own
 
@@ -69,6 +73,8 @@ class LiveSet:
         else:
             self._index[id] = len(self._own)
             self._own.append(id)
+            if self._own_ring is not None:
+                insort(self._own_ring, id, key=ring_position)
 
     def remove(self, id: MemberId) -> None:
         """Remove an id by swapping the last one into its position."""
@@ -79,6 +85,8 @@ class LiveSet:
             if len(self._absent) > ABSENT_SHARE_MAX * len(self._ids):
                 self._detach_base()
             return
+        if (ring := self._own_ring) is not None:
+            del ring[ring.index(id, bisect_left(ring, ring_position(id), key=ring_position))]
         last = self._own.pop()
         if last != id:
             self._own[index] = last
@@ -87,6 +95,7 @@ class LiveSet:
     def _detach_base(self) -> None:
         self._own = list(self)
         self._index = {id: index for index, id in enumerate(self._own)}
+        self._own_ring = None
         self._base = {}
         self._ids = ()
         self._ring = ()
