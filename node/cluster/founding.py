@@ -18,6 +18,7 @@ from shoal.node.cluster.seeds import Seeds
 from shoal.node.transport.driver import Driver, MembersChanged
 from shoal.node.view.fact_count import Doubt
 from shoal.node.view.peer_feed import PeerFeed
+from shoal.protocol.bounded import put_bounded
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import FactMerged, Synced
 from shoal.protocol.swim.facts.pacer import Priority
@@ -45,6 +46,8 @@ class Founding:
         self._peers = driver.engine.context.peers
         self._seeds = seeds
         self._peer_feed = peer_feed
+        self._rejected: dict[MemberId, None] = {}
+        """The peers whose last word was that a seed rejects them."""
         driver.subscribe(lambda _: self.update(), MembersChanged, Synced)
         driver.subscribe(self._on_fact, FactMerged)
 
@@ -91,9 +94,9 @@ class Founding:
 
     def _rejected_peers(self) -> Iterator[Member]:
         """Yield those that have failed or left too, since the cluster that rejected them still exists."""
-        for member in self._membership:
-            is_peer = member.id != self._membership.own_id
-            if is_peer and self._value(member.id, REJECTED_KEY) == _Rejection.RECEIVED.value:
+        for id in list(self._rejected):
+            member = self._membership.get(id)
+            if member is not None and self._value(id, REJECTED_KEY) == _Rejection.RECEIVED.value:
                 yield member
 
     def _value(self, id: MemberId, key: bytes) -> bytes:
@@ -101,5 +104,12 @@ class Founding:
         return b"" if fact is None else fact.value
 
     def _on_fact(self, effect: FactMerged) -> None:
-        if self._peers.is_provisional and effect.fact is not None and effect.fact.key in (IN_DOUBT_KEY, REJECTED_KEY):
+        fact = effect.fact
+        if fact is None or fact.key not in (IN_DOUBT_KEY, REJECTED_KEY):
+            return
+        if fact.key == REJECTED_KEY and fact.owner != self._membership.own_id:
+            self._rejected.pop(fact.owner, None)
+            if fact.value == _Rejection.RECEIVED.value:
+                put_bounded(self._rejected, fact.owner, None, self._membership.settings.members_max)
+        if self._peers.is_provisional:
             self.update()

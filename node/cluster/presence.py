@@ -69,6 +69,8 @@ class Presence:
         self._members = members
         self._refusals = refusals
         self._was_ready = False
+        self._addresses: tuple[int, frozenset[Address]] = (-1, frozenset())
+        """The addresses of the live peers, and the generation of the member list that they are from."""
         self._leave_ended = trio.Event()
         self._restart_announced = trio.Event()
         # A failed member counts as known, so that a node keeps running through a network outage.
@@ -157,7 +159,8 @@ class Presence:
         if self._completeness.view is not View.WAITING:
             return True
         # A peer that has just restarted too may not know them all.
-        return self._peers.first_sync is FirstSync.DONE and all(map(self._membership.is_live, self._peers.doubted()))
+        doubted = self._completeness.traits.in_states(*self._peers.doubted_states)
+        return self._peers.first_sync is FirstSync.DONE and all(peer.is_live for peer in doubted)
 
     def update_readiness(self) -> None:
         """Close the latch if the node is ready. Call this whenever its view changes."""
@@ -241,8 +244,11 @@ class Presence:
             _log.info("announced a restart: members expect this node back within %d s", announced_s)
 
     def _live_addresses(self) -> frozenset[Address]:
-        own_id = self._membership.own_id
-        return frozenset(member.address for member in self._membership if member.is_live and member.id != own_id)
+        membership = self._membership
+        if self._addresses[0] != membership.generation:
+            peers = (member for member in membership if member.is_live and member.id != membership.own_id)
+            self._addresses = (membership.generation, frozenset(member.address for member in peers))
+        return self._addresses[1]
 
     async def _resolve_seed(self, seed: str) -> list[Address]:
         """Return a seed's addresses in random order, so that they share the joins. SRV records keep their priority."""

@@ -35,10 +35,9 @@ from shoal.node.records.store import RecordStore
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.transport.driver import Driver
 from shoal.node.view.completeness import Completeness
-from shoal.node.view.member_list import MemberList
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Change, ChangeKind
-from shoal.protocol.swim.peer_table import AWAITED, LIVE
+from shoal.protocol.swim.peer_table import AWAITED
 from shoal.protocol.ulid import MemberId
 
 FIRST_ROUND_INTERVALS: Final = 0.5
@@ -73,16 +72,15 @@ class _Conditions(NamedTuple):
 class Carriers:
     """Decides which records this node publishes. Pass status changes of members to `handle_change`."""
 
-    def __init__(self, driver: Driver, completeness: Completeness, members: MemberList, outbox: Outbox) -> None:
+    def __init__(self, driver: Driver, completeness: Completeness, outbox: Outbox) -> None:
         self.outbox = outbox
         self._driver = driver
         self._completeness = completeness
-        self._members = members
         self._context = driver.engine.context
         self._membership = driver.engine.membership
         self._stores: list[RecordStore[Any, Any]] = []
         self._conditions = _Conditions()
-        self._ranking: Ranking | None = None
+        self._ranking = Ranking(self._context)
         self._arrived_at = -inf
         self._unchecked: dict[Item, None] = {}
         self._unchecked_stores: dict[RecordStore[Any, Any], None] = {}
@@ -173,7 +171,6 @@ class Carriers:
     def _update_conditions(self) -> None:
         before = self._conditions
         after = self._conditions = self._read_conditions()
-        self._ranking = None
         if (before.wants_spares, before.is_crowded) != (after.wants_spares, after.is_crowded):
             self._unchecked_stores.update(dict.fromkeys(self._stores))
         elif before != after:
@@ -184,11 +181,11 @@ class Carriers:
         catalog_usage = facts.usage()
         is_partial = self._completeness.is_partial
         is_alone = is_partial and self._membership.live_count <= 1
-        awaited = filter(self._membership.is_live, self._context.peers.ids(AWAITED))
+        awaited = self._completeness.traits.in_states(AWAITED) if is_partial else ()
         return _Conditions(
             may_publish=not (self._context.standing.has_left or is_alone or facts.is_full),
             is_partial=is_partial,
-            is_syncing=any(map(self._members.is_from_earlier_run, awaited)),
+            is_syncing=any(peer.is_live and peer.is_from_earlier_run for peer in awaited),
             wants_spares=catalog_usage < SPARE_CATALOG_USAGE and self.outbox.usage < SPARE_OWN_USAGE,
             is_crowded=catalog_usage > CROWDED_CATALOG_USAGE,
             has_room=self.outbox.usage < FULL_OWN_USAGE,
@@ -272,8 +269,6 @@ class Carriers:
             first_round_s = SYNC_INTERVALS * settings.probe_interval_s
         else:
             first_round_s = FIRST_ROUND_INTERVALS * settings.probe_interval_s if carriers else 0.0
-        if self._ranking is None:
-            self._ranking = Ranking(self._membership, self._context.peers.ids(LIVE))
         # Members that already carry the record cannot volunteer, so they do not count toward this node's rank.
         ahead = self._count_before(item, carriers)
         rank = max(0, self._ranking.rank(store.placement(key)) - ahead)

@@ -7,13 +7,15 @@ The members form a ring by the hashed part of their IDs, and each record has a p
 record's datacenter come first, beginning at that position, and then all others.
 """
 
-from bisect import bisect_left
-from collections.abc import Iterable
+from bisect import bisect_left, insort
 from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from shoal.node.view.datacenters import datacenter_of
+from shoal.node.view.peer_changes import PeerChanges
+from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.members.membership import Membership
+from shoal.protocol.swim.peer_table import LIVE
 from shoal.protocol.ulid import MemberId
 
 POSITION_SIZE: Final = 10
@@ -48,30 +50,46 @@ def precedence(membership: Membership, id: MemberId, placement: Placement) -> Pr
 
 
 class Ranking:
-    """This node's rank among some other members."""
+    """This node's rank among the peers whose facts it has. It follows the member list on demand."""
 
-    def __init__(self, membership: Membership, ids: Iterable[MemberId]) -> None:
-        self._own_id = membership.own_id
-        members = list(filter(None, map(membership.get, sorted({*ids, self._own_id}))))
-        self._ids = [member.id for member in members]
-        self._rings: dict[str, list[bytes]] = {"": []}
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._own_id = context.own_id
+        self._changes = PeerChanges(context)
+        self._datacenters: dict[MemberId, str] = {}
+        """The datacenter of each ranked member, including this node."""
+        self._ids: list[MemberId] = []
+        """Those members, sorted."""
+        self._rings: dict[str, list[bytes]] = {}
         """The sorted positions of each datacenter's members, and under the empty name those of all."""
-        self._own_datacenter = ""
-        for member in sorted(members, key=lambda member: member.id[-POSITION_SIZE:]):
-            datacenter = datacenter_of(member).lower()
-            for name in {"", datacenter}:
-                self._rings.setdefault(name, []).append(member.id[-POSITION_SIZE:])
-            if member.id == self._own_id:
-                self._own_datacenter = datacenter
 
     def rank(self, placement: Placement) -> int:
         """Return about how many members come before this node."""
+        for id in self._changes.pop(self._datacenters):
+            self._update(id)
         if placement.position is None:
             return bisect_left(self._ids, self._own_id)
         local = self._rings.get(placement.datacenter, [])
-        if placement.datacenter in ("", self._own_datacenter):
+        if placement.datacenter in ("", self._datacenters.get(self._own_id)):
             return self._distance(local, placement.position)
         return len(local) + self._distance(self._rings[""], placement.position)
+
+    def _update(self, id: MemberId) -> None:
+        position = id[-POSITION_SIZE:]
+        if (former := self._datacenters.pop(id, None)) is not None:
+            del self._ids[bisect_left(self._ids, id)]
+            for name in {"", former}:
+                ring = self._rings[name]
+                del ring[bisect_left(ring, position)]
+                if not ring:
+                    del self._rings[name]
+        member = self._context.membership.get(id)
+        is_ranked = id == self._own_id or self._context.peers.state(id) is LIVE
+        if member is not None and is_ranked:
+            datacenter = self._datacenters[id] = datacenter_of(member).lower()
+            insort(self._ids, id)
+            for name in {"", datacenter}:
+                insort(self._rings.setdefault(name, []), position)
 
     def _distance(self, ring: list[bytes], position: bytes) -> int:
         return (bisect_left(ring, self._own_id[-POSITION_SIZE:]) - bisect_left(ring, position)) % len(ring)

@@ -14,7 +14,17 @@ Read `protocol.swim.peer_table` first. It is the state machine that this package
     isolation_grace     limits the time for which a node that is alone assumes that the fault is its own
     first_load          follows a starting node until it has the services of its members
     datacenters         finds the datacenters that can be trusted although the view is partial
+    peer_traits         answers their questions about all peers without reading each one
+    peer_changes        tells such an index which peers to read again
     fact_count          publishes what peers need in order to judge their own views
+
+The member list across a restart:
+
     member_list         stores the members, and remembers them after a restart
     entry               combines a member's stored history with what the engine knows
+    witnesses           finds out whether the cluster has removed a remembered member
+    missing_fact        encodes the fact in which a node names the members that it misses
+    gaps                keeps the periods in which members may have joined unnoticed
+
+`datacenter_links` stands apart. It measures whether this node can reach each of the other datacenters, for failover.
 """

@@ -22,6 +22,7 @@ from shoal.node.transport.driver import Driver
 from shoal.node.view.datacenters import PeerDatacenters
 from shoal.node.view.fact_count import Doubt
 from shoal.node.view.member_list import MemberList
+from shoal.node.view.peer_traits import PeerTraits
 from shoal.node.view.route_guard import RouteGuard
 from shoal.protocol.catalog.read_policy import (
     ISOLATED,
@@ -52,8 +53,9 @@ _CERTAIN: Final = ReadState()
 
 _log = logging.getLogger("shoal.catalog")
 
-OnChange = Callable[[Callable[[str], bool]], None]
-"""Called when the view or the number of doubted peers changes. Its argument tells if a datacenter is unaffected."""
+OnChange = Callable[[Callable[[str], bool] | None], None]
+"""Called when the view or the number of doubted peers changes. Its argument tells whether the catalog's responses about
+a datacenter are unaffected, and is None if all of them are."""
 
 
 class CatalogUnavailable(TimeoutError):
@@ -73,12 +75,14 @@ class Completeness:
         self._peers = driver.engine.context.peers
         self._members = members
         self._state = state
-        self.datacenters = PeerDatacenters(self._peers)
-        self.guard = RouteGuard(driver, members, self.datacenters, state, grace_s)
+        self.traits = PeerTraits(self._context, members)
+        self.datacenters = PeerDatacenters(self._peers, self.traits)
+        self.guard = RouteGuard(driver, members, self.traits, state, grace_s)
         self._trusted: frozenset[str] | None = None
         """The lowercase datacenters for which an empty result is true, or None for all."""
         self._on_change = on_change
         self._reported = self._summarize(Doubt.NONE)
+        self._reported_count = self._peers.doubted_count
         self._changed = trio.Event()
 
     def state(self, *datacenters: str) -> ReadState:
@@ -161,7 +165,7 @@ class Completeness:
 
     def find_missing(self, text: str) -> Member | None:
         """Find a peer in doubt by any name that the member list would accept, even after it has been reaped."""
-        missing = {one.id: one for one in map(self.datacenters.last_known.get, self.missing()) if one is not None}
+        missing = {one.id: one for one in map(self.traits.last_known.get, self.missing()) if one is not None}
         names = NameIndex()
         for member in missing.values():
             names.add(member.name, member.id, live=False)
@@ -171,7 +175,7 @@ class Completeness:
         """Return the name of a peer in doubt."""
         if (member := self._members.known(id)) is not None:
             return self._members.shown_name(member)
-        reaped = self.datacenters.last_known.get(id)
+        reaped = self.traits.last_known.get(id)
         return format_ulid(id) if reaped is None else reaped.name
 
     def is_unconfirmed(self, id: MemberId) -> bool:
@@ -239,19 +243,28 @@ class Completeness:
             self._trusted = self.datacenters.trusted(self._driver.now, view, self._membership.get(self._context.own_id))
         self.guard.update(view)
         summary = self._summarize(doubt)
-        if summary == self._reported:
+        affects_catalog = summary != self._reported
+        if not affects_catalog and self._peers.doubted_count == self._reported_count:
             return False
         self._reported = summary
+        self._reported_count = self._peers.doubted_count
         _log_change(view_before, view)
         self._changed.set()
         self._changed = trio.Event()
         both = (trusted_before, self._trusted)
-        self._on_change(lambda datacenter: all(trusted is None or datacenter in trusted for trusted in both))
+
+        def is_unaffected(datacenter: str) -> bool:
+            return all(trusted is None or datacenter in trusted for trusted in both)
+
+        self._on_change(is_unaffected if affects_catalog else None)
         return True
 
     def _summarize(self, doubt: Doubt) -> tuple[object, ...]:
+        """Return what the catalog's responses depend on."""
         peers = self._peers
-        doubts = (peers.doubted_count, doubt, self._trusted, self.guard.overall)
+        # While the node only awaits the facts of live members, it makes no difference to a response how many those are.
+        is_each_peer_relevant = doubt is not Doubt.NONE or self.guard.overall is not Guard.OFF
+        doubts = (peers.doubted_count if is_each_peer_relevant else 0, doubt, self._trusted, self.guard.overall)
         return self.view, peers.first_sync, peers.is_provisional, doubts, self._context.standing.is_exiting
 
 

@@ -8,10 +8,12 @@ A datacenter is therefore *trusted* if it has a live member, and no member whose
 in doubt. A node that has not found its cluster trusts none, because it does not know who their members are.
 """
 
+from collections.abc import Iterable
+
+from shoal.node.view.peer_traits import PeerTraits, Traits
 from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
-from shoal.protocol.swim.peer_table import GONE, PRESENT, PeerTable, View
-from shoal.protocol.ulid import MemberId
+from shoal.protocol.swim.peer_table import PRESENT, PeerTable, View
 
 
 def datacenter_of(member: Member) -> str:
@@ -20,25 +22,15 @@ def datacenter_of(member: Member) -> str:
 
 
 class PeerDatacenters:
-    """The last entry and the lowercase datacenter of each peer. A lost peer keeps both after it is reaped."""
+    """Relates the peers in doubt to their datacenters."""
 
-    def __init__(self, peers: PeerTable) -> None:
+    def __init__(self, peers: PeerTable, traits: PeerTraits) -> None:
         self._peers = peers
-        self.last_known: dict[MemberId, Member] = {}
-        self._names: dict[MemberId, str] = {}
+        self._traits = traits
 
-    def update(self, id: MemberId, member: Member | None) -> None:
-        """Record a change to a peer. `member` is None if it is no longer listed."""
-        if member is not None:
-            self.last_known[id] = member
-            self._names[id] = datacenter_of(member).lower()
-        elif self._peers.state(id) is GONE:
-            self.last_known.pop(id, None)
-            self._names.pop(id, None)
-
-    def may_lack(self, datacenter: str, absent: list[MemberId]) -> bool:
+    def may_lack(self, datacenter: str, absent: Iterable[Traits]) -> bool:
         """Return whether a datacenter may have any of these peers, or members that this node has yet to find."""
-        names = set(map(self._names.get, absent))
+        names = {peer.datacenter for peer in absent}
         return not self._peers.knows_cluster or None in names or datacenter.lower() in names
 
     def trusted(self, now: float, view: View, local: Member | None) -> frozenset[str]:
@@ -50,9 +42,9 @@ class PeerDatacenters:
         # have newer external nodes of this datacenter, so no empty result is trusted until the usual wait is over.
         if peers.is_released_early(now):
             return frozenset()
-        doubted = set(map(self._names.get, peers.missed_in(view)))
+        doubted = {peer.datacenter for peer in self._traits.in_states(*peers.missed_states(view))}
         # A doubted peer whose datacenter is unknown could be in any of them.
         if None in doubted:
             return frozenset()
-        live = filter(None, map(self._names.get, peers.ids(*PRESENT)))
+        live = {peer.datacenter for peer in self._traits.in_states(*PRESENT) if peer.datacenter}
         return frozenset({datacenter_of(local).lower(), *live} - doubted)

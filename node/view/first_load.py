@@ -12,9 +12,7 @@ from enum import Enum, auto
 from math import inf
 
 from shoal.node.transport.driver import Driver
-from shoal.node.view.departure import Departure, why_gone
-from shoal.node.view.member_list import MemberList
-from shoal.protocol.swim.members.member import Member
+from shoal.node.view.peer_traits import PeerTraits
 from shoal.protocol.swim.peer_table import AWAITED, LOAD_WAIT_S_MAX, FirstSync, View
 
 
@@ -32,11 +30,11 @@ class Phase(Enum):
 class FirstLoad:
     """The load's state machine. `update` must follow every change of the `PeerTable`, and `next_deadline`."""
 
-    def __init__(self, driver: Driver, members: MemberList) -> None:
+    def __init__(self, driver: Driver, traits: PeerTraits) -> None:
         self._driver = driver
         self._membership = driver.engine.membership
         self._peers = driver.engine.context.peers
-        self._members = members
+        self._traits = traits
         self._phase = Phase.DONE
         self._ends_at = driver.now
         """When RECEIVING ends."""
@@ -60,21 +58,16 @@ class FirstLoad:
 
     def _advance(self) -> None:
         now = self._driver.now
-        awaited = self._peers.ids(AWAITED)
-        known = filter(None, map(self._members.known, awaited))
+        awaited = self._traits.in_states(AWAITED)
+        is_any_restarting = any(peer.has_announced_stop for peer in awaited)  # an overdue one is no longer awaited
         if self._membership.facts.is_full:  # it drops facts, so no sync would end the wait
             self._phase = Phase.DONE
-        elif self._phase is Phase.FINDING and any(map(_is_restarting, known)):
+        elif self._phase is Phase.FINDING and is_any_restarting:
             return
-        elif not any(map(self._membership.is_live, awaited)):
+        elif not any(peer.is_live for peer in awaited):
             self._phase = Phase.DONE
         elif self._phase is Phase.FINDING and self._peers.first_sync is FirstSync.DONE:
             self._phase = Phase.RECEIVING
             self._ends_at = now + LOAD_WAIT_S_MAX
         elif self._phase is Phase.RECEIVING and now >= self._ends_at:
             self._phase = Phase.DONE
-
-
-def _is_restarting(member: Member) -> bool:
-    """Return whether an awaited member has announced a stop. It is no longer awaited once it is overdue."""
-    return why_gone(member) is Departure.ANNOUNCED_STOP

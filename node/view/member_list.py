@@ -27,12 +27,12 @@ from typing import Final, NamedTuple
 from shoal.node.storage.members import ClockReading
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
-from shoal.node.view.datacenters import datacenter_of
 from shoal.node.view.entry import MISSING, REPORTED, ListEntry, combine
 from shoal.node.view.gaps import Gap, Gaps
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.suspicion import configured_timeout_s
 from shoal.protocol.swim.effects import Change, Changed, ChangeKind, RevocationMerged
+from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.members.name_index import NameIndex, suffixed_name
 from shoal.protocol.swim.peer_table import AWAITED, GONE, FirstSync, Input, PeerState
@@ -432,7 +432,7 @@ class MemberList:
         return entry.member.gone_at + listed_for_s(self._context, entry.member, entry.status)
 
     def _is_remote(self, member: Member) -> bool:
-        return datacenter_of(member).lower() != self._context.datacenters.name_of(self._context.own_id)
+        return datacenter_in(member.record).lower() != self._context.datacenters.name_of(self._context.own_id)
 
     # --- changes to remembered members ----------------------------------------------------------
 

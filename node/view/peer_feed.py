@@ -5,7 +5,7 @@ facts, and whether a failure is real or the result of its own broken link. The `
 this, and this module decides what each effect means for that state:
 
     what host A learns about B                          input       B's state
-    B is new, and the relay tree will bring its facts   JOINED      ARRIVING
+    B has started, and the relay tree brings its facts  JOINED      ARRIVING
     B is alive, and A has missed some of its facts      APPEARED    AWAITED
     A has all of B's facts                              SYNCED      LIVE
     B failed, and nothing explains its silence          LOST        SILENT
@@ -15,8 +15,8 @@ An AWAITED peer makes the view partial. SILENT peers do so if they are a *large 
 members, and at least two. The node *doubts* such a loss for a while, because it may be the one that is cut off.
 After that, it *believes* the failures.
 
-An ARRIVING peer leaves the view complete, or every join would wake all blocking queries in the cluster. It becomes
-AWAITED if its facts are still missing when this node starts a sync, because the tree has had its chance by then.
+An ARRIVING peer leaves the view complete, or every join and reboot would wake all blocking queries in the cluster. It
+becomes AWAITED if its facts are still missing when this node starts a sync, because the tree has had its chance.
 
 The *coverage* of B says whether A's copy of B's facts is CURRENT, and if not, why. An OUTDATED copy lacks changes that
 B made before it signed its record, a REPUBLISHING copy still has values of B's previous process, and a copy with a GAP
@@ -67,7 +67,6 @@ from shoal.protocol.swim.peer_table import (
 )
 from shoal.protocol.swim.sync.reasons import SyncReason
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.statement import RELAYS_FACTS
 
 
 class PeerFeed:
@@ -82,7 +81,7 @@ class PeerFeed:
         self._members = members
         self._counts = FactCounts(driver)
         self.witnesses = Witnesses(driver, members, self._counts)
-        self._datacenters = completeness.datacenters
+        self._traits = completeness.traits
         self._timer = trio.CancelScope()
         # An error in a core handler ends the node, which could otherwise serve a wrong view as complete.
         driver.subscribe(self._on_changed, Changed, is_core=True)
@@ -129,15 +128,12 @@ class PeerFeed:
     def dismiss(self, id: MemberId) -> None:
         """Stop missing a member, because it is known to be gone."""
         self._peers.apply(self._driver.now, Input.ENDED, [id])
-        self._datacenters.update(id, self._members.known(id))
+        self._traits.remember(id)
         self._update()
 
     def _on_revocation(self, effect: RevocationMerged) -> None:
         if effect.revocation.revoked:
             self.dismiss(effect.revocation.subject)
-
-    def _lists_older_release(self) -> bool:
-        return any(not member.record.capabilities & RELAYS_FACTS for member in self._membership)
 
     def _on_fact(self, effect: FactMerged) -> None:
         if self._counts.handle_fact(effect):
@@ -192,7 +188,7 @@ class PeerFeed:
                 self._driver.engine.handle_absence(now)
 
     def _is_every_peer_in_maintenance(self) -> bool:
-        return all(member.record.is_in_maintenance for member in self._listed(*PRESENT, SILENT))
+        return all(peer.is_in_maintenance for peer in self._traits.in_states(*PRESENT, SILENT) if peer.is_listed)
 
     def _hears_nobody(self, failed: Member) -> bool:
         """Return whether every probe has gone unanswered since a member was accused, with no stop to explain it."""
@@ -201,7 +197,7 @@ class PeerFeed:
         is_long = silence_s >= ANSWERED_INTERVALS * context.settings.probe_interval_s
         if not is_long or context.answered_at >= failed.gone_at:
             return False
-        return all(why_gone(member) is Departure.SILENCE for member in self._listed(*PRESENT))
+        return not any(peer.is_listed and peer.has_announced_stop for peer in self._traits.in_states(*PRESENT))
 
     def _on_members_changed(self, effect: MembersChanged) -> None:
         ids = self._members.follow(effect.ids)
@@ -210,7 +206,7 @@ class PeerFeed:
             if (input := self._classify(id, member)) is not None:
                 self._peers.apply(self._driver.now, input, [id])
             self._peers.set_suspected(id, is_suspected=member is not None and _is_going_silent(member))
-            self._datacenters.update(id, self._members.known(id))
+            self._traits.remember(id)
         self.witnesses.handle_members_changed(ids)
         self._update()
         self._members.store(ids)
@@ -240,8 +236,8 @@ class PeerFeed:
         state = self._coverage(member)
         if state is Coverage.OUTDATED:
             return True
-        if state is Coverage.REPUBLISHING:
-            return not _had_left(member)  # a start after a leave is like any join
+        if state is Coverage.REPUBLISHING:  # a new process sends all of its facts through the tree, as at a join
+            return False
         # A member that this node has known before is returning, and does not send its unchanged facts again.
         contact = self._context.book.get(member.id)
         had_failed = contact is not None and contact.member_s > 0
@@ -362,7 +358,7 @@ class PeerFeed:
         believed = self._peers.advance(now)
         self._members.store(believed)
         for id in believed:
-            self._datacenters.update(id, self._members.known(id))
+            self._traits.remember(id)
         # A starting node holds reads until it has synced. If the link to the other datacenters (the *uplink*) is down,
         # that wait would only delay the lookups of local services.
         if self._peers.is_uplink_overdue(now) and self._awaits_only_silent_datacenters():
@@ -373,10 +369,11 @@ class PeerFeed:
 
     def _awaits_only_silent_datacenters(self) -> bool:
         """Return whether holding reads would only delay the local ones. The facts of a live peer are on their way."""
-        awaited = self._peers.ids(AWAITED)
-        if not awaited or any(member.status is Status.ALIVE for member in self._listed(AWAITED)):
+        awaited = self._traits.in_states(AWAITED)
+        if not awaited or any(peer.status is Status.ALIVE for peer in awaited):
             return False
-        return not self._datacenters.may_lack(self._context.datacenters.name_of(self._context.own_id), awaited)
+        own_datacenter = self._context.datacenters.name_of(self._context.own_id)
+        return not self.completeness.datacenters.may_lack(own_datacenter, awaited)
 
     def _publish_doubt(self) -> None:
         if self._counts.publish_doubt(self._doubt):
@@ -402,7 +399,9 @@ class PeerFeed:
         """
         if self._peers.first_sync is not FirstSync.DONE or self._peers.doubts_loss:
             return True
-        return not all(map(self._membership.is_live, self.completeness.missing())) or self._lists_older_release()
+        if not all(peer.is_live for peer in self._traits.in_states(AWAITED)):
+            return True
+        return any(peer.is_listed and not peer.relays_facts for peer in self._traits.in_states(*PeerState))
 
     def _arm(self) -> None:
         view_deadline = min(self._peers.next_deadline(self._driver.now), self.completeness.guard.next_deadline)
@@ -413,9 +412,3 @@ class PeerFeed:
 def _is_going_silent(member: Member) -> bool:
     """Return whether a member is a suspect whose failure would count toward a large loss."""
     return member.status is Status.SUSPECT and why_gone(member) is Departure.SILENCE
-
-
-def _had_left(member: Member) -> bool:
-    """Return whether a member had left, or was forced to, before its current record. True if that is not known."""
-    earlier = [one.status for one in member.evidence if one.incarnation < member.incarnation]
-    return not earlier or earlier[-1] is Status.LEFT

@@ -13,6 +13,7 @@ from shoal.node.view.datacenters import PeerDatacenters
 from shoal.node.view.first_load import FirstLoad
 from shoal.node.view.isolation_grace import IsolationGrace
 from shoal.node.view.member_list import MemberList
+from shoal.node.view.peer_traits import PeerTraits
 from shoal.protocol.catalog.read_policy import Guard
 from shoal.protocol.swim.peer_table import View
 
@@ -21,13 +22,14 @@ class RouteGuard:
     """Combines the two situations. `update` must follow every change of the `PeerTable`, and `next_deadline`."""
 
     def __init__(
-        self, driver: Driver, members: MemberList, datacenters: PeerDatacenters, state: State, grace_s: float | None
+        self, driver: Driver, members: MemberList, traits: PeerTraits, state: State, grace_s: float | None
     ) -> None:
         """A `grace_s` of None selects the time for which a large loss is doubted."""
         self._peers = driver.engine.context.peers
-        self._datacenters = datacenters
+        self._traits = traits
+        self._datacenters = PeerDatacenters(self._peers, traits)
         self.grace = IsolationGrace(driver, members, state, grace_s)
-        self._load = FirstLoad(driver, members)
+        self._load = FirstLoad(driver, traits)
         self.overall = Guard.OFF
         """The guard of a result that covers all datacenters."""
 
@@ -52,6 +54,7 @@ class RouteGuard:
         if self.overall is not Guard.ON or not datacenters:
             return self.overall
         # A site that loses its uplink has all of its own members, and goes on listing their services.
-        absent = self._peers.missed_in(view) + self.grace.lost_before_restart()
+        absent = self._traits.in_states(*self._peers.missed_states(view))
+        absent.update(map(self._traits.of, self.grace.lost_before_restart()))
         may_lack_members = any(self._datacenters.may_lack(datacenter, absent) for datacenter in datacenters)
         return Guard.ON if may_lack_members else Guard.OFF

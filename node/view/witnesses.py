@@ -68,6 +68,8 @@ class Witnesses:
         self._names_awaited = False
         """Whether the fact includes the members that may still be booting. Only a possible witness needs those."""
         self._published_at = -inf
+        self._speakers: set[MemberId] = set()
+        """The peers that have published whom they miss, or that they are unsure. Usually there are none."""
         self._first_synced: set[MemberId] = set()
         """The peers that have synced since the fact last gained a name, and were possible witnesses then."""
         self._asked: MemberId | None = None
@@ -81,6 +83,8 @@ class Witnesses:
         Call this before the node publishes that its view is complete, or a peer could take it for a witness that those
         members were removed.
         """
+        if self._speakers:
+            self._speakers.difference_update(id for id in ids if self._membership.get(id) is None)
         if any(map(self._members.is_remembered, ids)):
             self._publish()
         self._schedule()
@@ -90,6 +94,10 @@ class Witnesses:
         if fact.owner == self._membership.own_id:
             return
         if fact.key == MISSING_KEY:
+            if fact.value:
+                self._speakers.add(fact.owner)
+            else:
+                self._speakers.discard(fact.owner)
             missing = Missing.decode(fact.value)
             # An unsure peer invalidates the witnesses, so cancel the removals that still wait for their deadline.
             if missing.is_unsure:
@@ -142,12 +150,12 @@ class Witnesses:
         return Missing.decode(b"" if fact is None else fact.value)
 
     def _statements(self) -> Iterator[Missing]:
-        """Yield what each peer says that it misses.
+        """Yield the statements of the peers that miss a member, or are unsure.
 
         Failed peers are included. Otherwise an unsure peer would stop blocking removals while it restarts.
         """
-        for member in self._membership:
-            if member.id != self._membership.own_id and member.serf_status is not Status.LEFT:
+        for member in filter(None, map(self._membership.get, self._speakers)):
+            if member.serf_status is not Status.LEFT:
                 yield self._missing_of(member.id)
 
     def _can_testify(self, peer: Member) -> bool:

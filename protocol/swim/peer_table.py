@@ -13,13 +13,16 @@ A *loss* is the peers that fail by silence while their suspicions overlap. It is
 members, and at least two. Each peer is in one `PeerState`, which only `TRANSITIONS` changes.
 """
 
+from collections import deque
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
+from itertools import islice
 from math import inf
 from typing import Final
 
 import msgspec
 
+from shoal.protocol.swim.members.membership import CHANGED_MAX
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
@@ -47,7 +50,7 @@ class PeerState(Enum):
     LIVE = "live"
     """It is alive, and this node has its facts."""
     ARRIVING = "arriving"
-    """It has just joined, and the relay tree is still delivering its facts, as it does for any new registration."""
+    """It has just joined or rebooted, and the relay tree is still delivering its facts, as for any registration."""
     AWAITED = "awaited"
     """It has not failed, and this node may lack its facts."""
     SILENT = "silent"
@@ -146,6 +149,10 @@ class PeerTable:
         """When this node started, or a sync last brought it a new member or fact."""
         self.doubt_s = DOUBT_INTERVALS * settings.probe_interval_s
         self._ids: dict[PeerState, set[MemberId]] = {state: set() for state in (*PRESENT, SILENT)}
+        self.generation = 0
+        """Grows whenever a peer changes its state."""
+        self._changed: deque[MemberId] = deque(maxlen=CHANGED_MAX)
+        """The peer that each of the latest generations changed."""
         self._awaited_at: dict[MemberId, float] = {}
         """When each AWAITED peer entered that state, the earliest first."""
         self._suspects: set[MemberId] = set()
@@ -163,7 +170,15 @@ class PeerTable:
 
     def state(self, id: MemberId) -> PeerState:
         """Return a peer's state."""
-        return next((state for state, ids in self._ids.items() if id in ids), GONE)
+        for state, ids in self._ids.items():
+            if id in ids:
+                return state
+        return GONE
+
+    def changed_since(self, generation: int) -> list[MemberId] | None:
+        """Return the peers whose state has changed after a generation; None if it is too long ago."""
+        count = self.generation - generation
+        return None if count > len(self._changed) else list(islice(reversed(self._changed), count))
 
     def ids(self, *states: PeerState) -> list[MemberId]:
         """Return the peers in the given states, which must not include GONE."""
@@ -220,10 +235,10 @@ class PeerTable:
         """Return the peers in doubt."""
         return self.ids(*self.doubted_states)
 
-    def missed_in(self, view: View) -> list[MemberId]:
-        """Return the peers whose datacenters a view cannot be trusted for."""
+    def missed_states(self, view: View) -> tuple[PeerState, ...]:
+        """Return the states of the peers whose datacenters a view cannot be trusted for."""
         # An isolated node hears nothing from the peers that still await their verdict, either.
-        return self.ids(*PRESENT, SILENT) if view is View.ISOLATED else self.doubted()
+        return (*PRESENT, SILENT) if view is View.ISOLATED else self.doubted_states
 
     @property
     def doubted_count(self) -> int:
@@ -290,6 +305,8 @@ class PeerTable:
         for ids in (*self._ids.values(), self._suspects):
             ids.clear()
         self._awaited_at.clear()
+        self.generation += 1
+        self._changed.clear()
         self.first_sync = first_sync
         self._started_at = now
         self.progress_at = now
@@ -334,6 +351,8 @@ class PeerTable:
                 self.handle_contact(now)
 
     def _move(self, now: float, id: MemberId, before: PeerState, after: PeerState) -> None:
+        self.generation += 1
+        self._changed.append(id)
         self._ids.get(before, set()).discard(id)
         self._ids.get(after, set()).add(id)
         self._awaited_at.pop(id, None)
