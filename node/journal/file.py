@@ -31,6 +31,9 @@ T = TypeVar("T")
 
 EXAMINE_EVERY_S = 600.0
 """How often an error that keeps recurring causes the whole file to be read."""
+CACHE_KIB = 16 * 1024
+"""The pages that one transaction may hold in memory. The baseline's keys are random, so with less than all of it, a
+large transaction would write each page many times. Only the pages in use are allocated, and only until it ends."""
 
 _log = logging.getLogger("shoal.journal")
 
@@ -128,6 +131,7 @@ class JournalFile:
                     f"PRAGMA synchronous = OFF; PRAGMA page_size = {PAGE_SIZE}; PRAGMA auto_vacuum = FULL"
                 )
             connection.executescript("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
+            connection.executescript(f"PRAGMA cache_size = -{CACHE_KIB}")
             connection.executescript("PRAGMA synchronous = NORMAL; PRAGMA temp_store = MEMORY; BEGIN")
             if not version:
                 tables.create(self._whole_since)

@@ -30,7 +30,7 @@ BATCH_S = 0.5
 SPOOL_S = 4.5
 """The same for observations."""
 SPOOLED_MAX = 256
-"""A longer queue is worth a transaction."""
+"""A longer queue is saved with a transaction instead of an append."""
 SPOOLED_S_MAX = 300.0
 """How long entries stay in the spool, where a search cannot find them once the disk is full."""
 SLOW_APPEND_S = 1.0
@@ -38,6 +38,9 @@ SLOW_APPEND_S = 1.0
 RETRY_S = 5.0
 QUEUE_MAX = 16_384
 """Unwritten entries of each budget: about 8 MB."""
+QUEUE_DUE = QUEUE_MAX // 4
+"""From this many entries of one budget, the write does not wait for `SPOOL_S`. A transaction rewrites every page that
+it touches, which in a large burst is most of the baseline, so a burst should take few of them."""
 QUEUE_HIGH = QUEUE_MAX * 3 // 4
 """From this many entries of one budget, `wait_for_capacity` waits for the next write."""
 CAPACITY_WAIT_S = 5.0
@@ -112,7 +115,7 @@ class Journal:
             text = f"dropped {budget.kind} entries that could not be written in time"
             since = self._gaps[budget].at if budget in self._gaps else now
             self._gaps[budget] = Entry(AGENT, since, "journal-gap", self._node_name, text, until=now)
-        if budget in _URGENT or len(self._queue) > SPOOLED_MAX:
+        if budget in _URGENT or self._counts[budget] >= QUEUE_DUE:
             self._is_due.set()
         else:
             self._has_unsaved.set()

@@ -53,7 +53,7 @@ async def test_the_file_shrinks_to_its_limit(path, lines):
 
 
 async def test_a_producer_that_waits_for_capacity_loses_nothing(path, nursery, monkeypatch):
-    for name, value in (("QUEUE_MAX", 8), ("QUEUE_HIGH", 6), ("SPOOLED_MAX", 2), ("BATCH_S", 0)):
+    for name, value in (("QUEUE_MAX", 8), ("QUEUE_HIGH", 6), ("QUEUE_DUE", 3), ("SPOOLED_MAX", 2), ("BATCH_S", 0)):
         monkeypatch.setattr(module, name, value)
     journal = start(path)
     nursery.start_soon(journal.run)
@@ -251,3 +251,23 @@ def test_the_size_setting():
     for size in ("32", 0, "2GiB", "much", True):
         with pytest.raises(ConfigError, match="1MiB to 1GiB"):
             Config.lan(journal_max_size=size)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [1_200, 3_000])
+async def test_a_burst_of_observations_shares_one_transaction(path, nursery, mock_clock, count):
+    mock_clock.rate = 1
+    journal = start(path, size=8 * MIB)
+    await journal.flush()
+    transactions, transact = [], journal.file.transact
+    journal.file.transact = lambda work: transactions.append(work) or transact(work)
+    nursery.start_soon(journal.run)
+    for number in range(count):
+        add(journal, CHECK, f"c{number}")
+        if number % 300 == 299:
+            mock_clock.jump(0.2)
+            await trio.testing.wait_all_tasks_blocked()
+    assert not transactions
+    mock_clock.jump(module.SPOOL_S)
+    await until(lambda: not journal._queue)
+    assert len(transactions) == 1
