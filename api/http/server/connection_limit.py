@@ -9,6 +9,7 @@ token, it takes the slot of the oldest connection that has not, so callers witho
 import resource
 from collections import OrderedDict
 from contextlib import suppress
+from itertools import islice
 from math import inf
 from typing import Final, Protocol
 
@@ -95,6 +96,21 @@ class ConnectionLimit:
         self._without_token[connection] = trio.current_time()
         self.mark_new(connection)
         return connection in self._reserved
+
+    async def wait_for_first_reads(self, count: int) -> None:
+        """Call this before accepting up to `count` connections, so that they evict none whose request is still unread.
+
+        On a busy node, reads wait for the scheduler. If accepting did not, a flood of connections could replace all
+        the others before any of them was read. This is a checkpoint only if a new connection is about to be evicted.
+        """
+        free_count = self._limit - (len(self.connections) - len(self._reserved))
+        if free_count >= count or not self._new:
+            return
+        oldest_new = next(iter(self._new.values()))
+        next_idle = islice(self._idle.values(), count)
+        evicted_sooner_count = sum(since < oldest_new for since in next_idle)
+        if free_count + evicted_sooner_count < count:
+            await wait_for_backlog()
 
     def is_reserved(self, connection: Closable) -> bool:
         """Return whether a connection may serve only health probes."""

@@ -1,7 +1,9 @@
 """The server: listening, refusing to listen, and stopping."""
 
+import socket
 import ssl
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -11,6 +13,7 @@ import trio.testing
 from shoal.api.http.pipeline import CONCURRENCY_MAX, GET, POST
 from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, connection_limit, load_tls, serve, transport
+from shoal.node.runtime import scheduler
 from shoal.protocol.address import Address
 from tests.api.http_client import RawClient, add_routes, make_app, serving
 from tests.api.memory_node import MemoryNode
@@ -197,6 +200,22 @@ async def test_silent_connections_do_not_block_other_clients() -> None:
                 assert (await client.fetch("GET", "/livez", "Connection: close\r\n")).status == 200
                 await client.stream.aclose()
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.slow
+@both_servers
+async def test_a_request_is_read_before_later_connections_evict_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On an overloaded node, the first read waits for its turn, and so must the connections that would displace it."""
+    monkeypatch.setattr(scheduler, "BUDGET_S", -1.0)  # one waiting task runs per loop iteration
+    async with serving(make_app(MemoryNode()), connections_max=50) as address:
+        with ExitStack() as stack:
+            # The server accepts none of them before the next checkpoint.
+            clients = [stack.enter_context(socket.create_connection((address.host, address.port))) for _ in range(120)]
+            probe = clients[30]
+            probe.sendall(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            with trio.fail_after(10):
+                await trio.lowlevel.wait_readable(probe)
+            assert probe.recv(12) == b"HTTP/1.1 200"
 
 
 @pytest.mark.slow
