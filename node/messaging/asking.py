@@ -1,7 +1,7 @@
 """The asking end of queries: selects the members, and streams their acks and responses."""
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 from shoal.node.messaging.filters import Matcher
@@ -18,6 +18,9 @@ from shoal.node.messaging.values import (
 from shoal.node.runtime.regexp import SlowRegexp
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.member_names import find_by_id
+from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.membership import Membership
 from shoal.protocol.swim.values.delivery import QueryAcked, QueryEnded, QueryResponded
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import CAN_TRANSFERS
@@ -115,7 +118,7 @@ class Asker:
         members = {}
         unsupported = []
         absent = set(filter.nodes)
-        for member in membership:
+        for member in _candidates(membership, filter.nodes):
             if not member.is_live:
                 continue
             names = identify(membership, member.id)
@@ -142,3 +145,15 @@ class Asker:
     def _cancel(self, id: int) -> None:
         if self.open.pop(id, None) is not None:
             self._driver.perform(self._driver.engine.cancel_query(self._driver.now, id))
+
+
+def _candidates(membership: Membership, nodes: Sequence[str]) -> Iterable[Member]:
+    """Return the members that a filter's `nodes` can select. A list of IDs needs no scan of the whole cluster."""
+    found = {}
+    for text in nodes:
+        member = find_by_id(text, membership.get)
+        is_also_a_name = membership.names.holder(text) is not None
+        if member is None or is_also_a_name:
+            return membership
+        found[member.id] = member
+    return found.values() if nodes else membership

@@ -29,6 +29,7 @@ from shoal.protocol.catalog.service import Service
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.status import Status
 from tests.api.memory_node import MemoryNode, member_id
+from tests.support.work import count_lines
 
 
 @pytest.fixture
@@ -205,6 +206,9 @@ async def test_query_summary_accounts_for_every_member():
     [
         ({"nodes": ["n1"]}, QuerySummary(declined=("n1",))),
         ({"nodes": [member_id(2), "gone"]}, QuerySummary(declined=("n2",), unfinished=("gone",))),
+        ({"nodes": [member_id(2), member_id(2), member_id(3)]}, QuerySummary(declined=("n2", "n3"))),
+        ({"nodes": [member_id(2), member_id(3)], "tags": {"rack": "3"}}, QuerySummary(declined=("n3",))),
+        ({"nodes": [member_id(77)]}, QuerySummary(unfinished=(member_id(77),))),
         ({"tags": {"rack": "[23]"}}, QuerySummary(declined=("n2", "n3"))),
         ({"tags": {"rack": "none"}}, QuerySummary()),
     ],
@@ -212,6 +216,15 @@ async def test_query_summary_accounts_for_every_member():
 async def test_query_selects_members(node, selection, summary):
     *acks, last = [result async for result in node.messaging.query("q", **selection)]
     assert (last, tuple(sorted(ack.member for ack in acks))) == (summary, summary.declined)
+
+
+async def test_query_to_ids_does_not_scan_the_members():
+    def work(size):
+        messaging = MemoryNode(size).messaging
+        return count_lines(lambda: messaging.query("q", nodes=[member_id(2), member_id(3)]))
+
+    work(3)
+    assert work(40) == work(4)
 
 
 async def test_open_queries_are_limited_and_closing_frees_a_slot(node, monkeypatch):
