@@ -36,6 +36,7 @@ from shoal.protocol.swim.effects import (
 from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.facts.pacer import Priority
 from shoal.protocol.swim.keys.keyring import Keyring
+from shoal.protocol.swim.peer_table import FirstSync
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import Record
@@ -46,6 +47,8 @@ VERY_LATE_S = 0.1
 VERY_LATE_COUNT = 5
 VERY_LATE_WINDOW_S = 60.0
 """This many very late timers within the window indicate an overloaded host, and not just one pause."""
+EXCUSED_S = 1.0
+"""For this long after a step of bulk work, late timers are put down to that work and not to the host."""
 LATENESS_BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 
 _log = logging.getLogger("shoal.driver")
@@ -81,6 +84,7 @@ class Driver:
         self.lateness = Distribution(LATENESS_BUCKETS_S)
         """How late the engine's timers were served, which limits how far its failure detector can be trusted."""
         self._very_late_at: deque[float] = deque([-math.inf] * VERY_LATE_COUNT, VERY_LATE_COUNT)
+        self._excused_until = -math.inf
         self.clock = trio.lowlevel.current_clock().current_time
         """Trio's clock, bound directly because even an idle node reads it about ten times a second."""
         self._uptime_s = current_host().uptime_s
@@ -241,6 +245,18 @@ class Driver:
         """Whether timers have repeatedly been very late in the last minute."""
         return self.now - self._very_late_at[0] < VERY_LATE_WINDOW_S
 
+    def excuse_late_timers(self) -> None:
+        """Announce a step of a one-time task that keeps even a healthy host busy. `lateness` still counts it."""
+        self._excused_until = self.now + EXCUSED_S
+
+    def _record_very_late(self, now: float) -> None:
+        """Count a late timer against the host, unless the first sync or other bulk work explains it."""
+        peers = self.engine.context.peers
+        if peers.first_sync is not FirstSync.DONE:
+            self._excused_until = max(self._excused_until, peers.progress_at + EXCUSED_S)
+        if now >= self._excused_until:
+            self._very_late_at.append(now)
+
     async def run_timer(self) -> None:
         """Serve the engine's timers until canceled. Moving the scope's deadline in place avoids needless wakeups."""
         while True:
@@ -266,7 +282,7 @@ class Driver:
         self.supervisor.call(self.lateness.add, max(late_s, 0.0))
         if late_s > LATE_S:
             if late_s > VERY_LATE_S:
-                self._very_late_at.append(now)
+                self._record_very_late(now)
             self.datagrams.drain(self.handle_datagram)
             now = self.clock()
         if self.datagrams.is_behind:

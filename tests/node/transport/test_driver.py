@@ -4,7 +4,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.transport.driver import LATENESS_BUCKETS_S
+from shoal.node.transport.driver import LATENESS_BUCKETS_S, VERY_LATE_COUNT
 from shoal.protocol.address import Address
 from shoal.protocol.distribution import Distribution
 from shoal.protocol.purpose import Purpose
@@ -20,6 +20,7 @@ from shoal.protocol.swim.effects import (
     Send,
     StreamClose,
 )
+from shoal.protocol.swim.peer_table import FirstSync
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import Ack, Claim, Packet, Ping, Unknown
@@ -283,3 +284,29 @@ async def test_ping_returns_whether_an_ack_arrived(
     began_at = trio.current_time()
     assert await a.driver.ping(b.identity.id, 0.3, introduce=True).wait() is is_reachable
     assert trio.current_time() - began_at == pytest.approx(0.1 if is_reachable else 0.3)
+
+
+@pytest.mark.parametrize(
+    ("first_sync", "progress_s", "is_reported"),
+    [
+        (FirstSync.JOINING, 0, False),
+        (FirstSync.RESTARTED, 0, False),
+        (FirstSync.JOINING, 5, True),
+        (FirstSync.DONE, 0, True),
+    ],
+)
+async def test_timers_that_the_first_sync_delays_are_no_sign_of_overload(
+    autojump_clock: MockClock, first_sync: FirstSync, progress_s: float, is_reported: bool
+) -> None:
+    parts = NodeHarness("a", 1)
+    parts.engine.context.peers.start(trio.current_time() - progress_s, {}, first_sync)
+    parts.engine.next_deadline = lambda: trio.current_time() - 0.2
+    for _ in range(VERY_LATE_COUNT):
+        parts.driver.serve_timers()
+    assert parts.driver.is_often_late == is_reported
+    assert sum(parts.driver.lateness.counts) == VERY_LATE_COUNT
+
+    await trio.sleep(5)
+    for _ in range(VERY_LATE_COUNT):
+        parts.driver.serve_timers()
+    assert parts.driver.is_often_late
