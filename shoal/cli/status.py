@@ -41,7 +41,11 @@ def _print_status(answer: StatusAnswer) -> None:
     problems = f"{count or 'no'} problem{'' if count == 1 else 's'}"
     painted = click.style(escape(verdict), fg=VERDICT_COLORS.get(verdict), bold=True)
     print_text(f"The cluster is {painted}: {escape(answer['node'])} found {problems}.")
-    missing = {"did not respond": len(answer["unresponsive"]), "too old to report": len(answer["outdated"])}
+    missing = {
+        "did not respond": len(answer["unresponsive"]),
+        "too old to report": len(answer["outdated"]),
+        "not asked": answer.get("not_asked", 0),
+    }
     rows = (
         ("Members", _counts(answer["members"])),
         ("Services", _counts(answer["services"]).replace("maintenance", "in maintenance")),

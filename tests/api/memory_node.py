@@ -240,6 +240,7 @@ class _MemoryState(State):
 
 class _Datagrams(FakeDatagrams):
     kernel_drops = 0
+    is_behind = False
 
 
 @cache

@@ -1,12 +1,13 @@
 """Cluster health: what is wrong, which members it concerns, and what to do about it.
 
-Nothing here runs until someone asks. The asking node then queries all members for their reports, and combines them with
+Nothing here runs until someone asks. The asking node then queries the members for their reports, and combines them with
 its own member list and catalog. Causes are examined before their symptoms, so that each cause gives one finding.
 
     finding            the kinds of problem, with their severity and advice
     report             what a member says about itself, and its encoding
     self_check         the problems that a node can see on its own
     survey             collecting and caching the reports
+    waves              whom to ask first in a large cluster
     outages            noticing members that keep going down
     reachability       dead datacenters, failed, flapping and unreachable members, and faulty paths
     differences        settings and clocks that should agree

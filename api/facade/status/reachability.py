@@ -59,16 +59,23 @@ class _Undiagnosed:
 
 
 def diagnose_members(
-    members: Sequence[MemberView], reports: Mapping[str, Report], silent: set[str], outages: Outages
+    members: Sequence[MemberView],
+    reports: Mapping[str, Report],
+    silent: set[str],
+    not_asked: set[str],
+    outages: Outages,
 ) -> Iterator[Finding]:
-    """Yield at most one diagnosis for each member. `silent` has the IDs of the live members that did not respond."""
+    """Yield at most one diagnosis for each member.
+
+    `silent` has the IDs of the live members that did not respond, and `not_asked` of those that got no query.
+    """
     pending = _Undiagnosed(members)
 
     # Their own reports are findings already.
     pending.pop(_reporting(reports, Kind.ADDRESS_UNREACHABLE) | _reporting(reports, Kind.ADDRESS_CONFLICT))
 
-    # A member that sent a report has received the query, so it is reachable.
-    for member in pending.pop(set(outages.unreachable()) - reports.keys()):
+    # A member that sent a report has received the query, so it is reachable. One that was not asked may be.
+    for member in pending.pop(set(outages.unreachable()) - reports.keys() - not_asked):
         summary = f"{member.name} is running, but is unreachable at its advertised address, {member.address}."
         yield Finding(Kind.ADDRESS_UNREACHABLE, summary, (member.name,))
 

@@ -28,14 +28,14 @@ from shoal.api.facade.status.report import Problem, Report
 from shoal.api.facade.status.self_check import OWN_KINDS, Subjects, check_self
 from shoal.api.facade.status.service_findings import add_consequences, find_problems
 from shoal.api.facade.status.services import ServiceHealth
-from shoal.api.facade.status.survey import Survey, Surveyor
+from shoal.api.facade.status.survey import Survey, Surveyor, cache_time_s
 from shoal.api.facade.status.tally import ServiceState
 from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.scheduler import Steps, gather
 from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.status import Status
-from shoal.protocol.ulid import format_ulid
+from shoal.protocol.ulid import MemberId, format_ulid
 
 SYNC_OBSTACLES = (Kind.ISOLATED, Kind.TCP_BLOCKED)
 """The findings that explain why their members have an incomplete view."""
@@ -57,6 +57,8 @@ class _Responses(msgspec.Struct, frozen=True):
     outdated: set[str]
     """Members whose version is too old to report."""
     silent: set[str]
+    not_asked: set[str]
+    """Members for which the survey had no time. They count neither as silent nor as healthy."""
 
     @classmethod
     def collect(cls, survey: Survey, live: Sequence[MemberView], own_id: str, own: Report) -> Self:
@@ -69,7 +71,9 @@ class _Responses(msgspec.Struct, frozen=True):
         outdated = survey.outdated & {peer.id for peer in asked}
         # A member that has announced a restart is not expected to respond.
         expected = {peer.id for peer in asked if peer.restarting_until is None}
-        return cls(own, reports, outdated, silent=expected - reports.keys() - outdated)
+        silent = expected - reports.keys() - outdated
+        not_asked = survey.not_asked & {peer.id for peer in peers}
+        return cls(own, reports, outdated, silent, not_asked)
 
 
 class ClusterStatus:
@@ -81,7 +85,15 @@ class ClusterStatus:
         paths = PathCheck(node.driver, node.streams)
         self._check_self = partial(check_self, node, facade, paths)
         self._outages = Outages(node)
-        self.survey = Surveyor(node, paths, self._check_self)
+        self._blamed: set[str] = set()
+        """The names in the findings of the latest assessment."""
+        self.survey = Surveyor(node, paths, self._check_self, self._doubtful)
+
+    def _doubtful(self) -> Iterator[MemberId]:
+        """Yield the members that a survey should not leave out, or their findings would come and go."""
+        for name_or_id in (*self._blamed, *self._outages.flapping(), *self._outages.unreachable()):
+            if (member := self._node.membership.find(name_or_id)) is not None:
+                yield member.id
 
     def assess(self, with_services: bool, *, has_acl: bool) -> Steps[StatusAnswer]:
         """Find the problems. Only the other members' reports come from the cache."""
@@ -107,12 +119,20 @@ class ClusterStatus:
         offsets = {names[id]: NO_OFFSET if id == own_id else survey.offsets[id] for id in responses.reports}
         findings += compare_clocks(offsets)
         findings += compare_versions(live, responses.outdated)
+        yield
         findings += compare_settings(by_name)
         findings += compare_names(live, self._disputed_names())
         findings = yield from gather(add_consequences(services, one) for one in findings)
         findings = [fit_advice(self._node, one, can_reload=self._facade.can_reload) for one in condense(findings)]
+        self._blamed = {name for finding in findings for name in finding.members}
+        yield
 
-        notes = [*self._notes(live, by_name, services), *_excuse_notes(members), *self._failover_notes(members)]
+        notes = [
+            *_coverage_notes(survey, len(responses.not_asked), len(live)),
+            *self._notes(live, by_name, services),
+            *_excuse_notes(members),
+            *self._failover_notes(members),
+        ]
         if not with_services:
             notes.append(SERVICES_HIDDEN)
         statuses = Counter(member.status for member in members)
@@ -128,6 +148,7 @@ class ClusterStatus:
             findings=list(map(_finding_answer, findings)),
             notes=notes,
             asked=len(responses.reports) + len(responses.silent) + len(responses.outdated),
+            not_asked=len(responses.not_asked),
             responded=len(responses.reports),
             unresponsive=sorted(names[id] for id in responses.silent),
             outdated=sorted(names[id] for id in responses.outdated),
@@ -156,7 +177,9 @@ class ClusterStatus:
         # Responses go to this node's advertised address. If that is wrong, silence says nothing about the others.
         has_bad_address = own.has(Kind.ADDRESS_CONFLICT) or own.has(Kind.ADDRESS_UNREACHABLE)
         unexplained = set() if has_bad_address else responses.silent
-        findings = list(diagnose_members(members, responses.reports, unexplained, self._outages))
+        yield
+        findings = list(diagnose_members(members, responses.reports, unexplained, responses.not_asked, self._outages))
+        yield
         return findings + service_faults
 
     def _may_be_cut_off(self, responses: _Responses) -> bool:
@@ -208,6 +231,17 @@ class ClusterStatus:
         found[Kind.MEMBER_FLAPPING] = bool(self._outages.flapping().difference(self._outages.unreachable()))
         samples = tuple(Sample(float(is_found), {"kind": kind.value}) for kind, is_found in found.items())
         return Metric("shoal_finding", "1 for each problem that this node has found, by kind.", "gauge", samples)
+
+
+def _coverage_notes(survey: Survey, not_asked_count: int, live_count: int) -> Iterator[str]:
+    """Say what a partial survey leaves open. Clients that predate `not_asked` show only this."""
+    if not_asked_count:
+        reuse = describe_duration(cache_time_s(len(survey.asked)))
+        yield (
+            f"There was no time to ask {not_asked_count:,} of {live_count:,} live members for a report, so their "
+            "clocks, settings, paths and own problems were not checked. "
+            f"The reports are reused for {reuse}, and then those members are asked first."
+        )
 
 
 def _excuse_notes(members: Sequence[MemberView]) -> Iterator[str]:

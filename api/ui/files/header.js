@@ -51,7 +51,7 @@ export class HeaderView {
     const current = () => [
       ["members", shown.map(count)],
       // Events update the live count at once, but `agreeing` changes only when the list is fetched again.
-      ["in sync", `${Math.min(about.agreeing, live)} of ${live}`],
+      ["in sync", `${Math.min(about.agreeing, live).toLocaleString()} of ${live.toLocaleString()}`],
       ["awareness", about.awareness ? `${about.awareness} (probes slowed)` : null],
     ];
     redraw(place("facts"), [own?.name, datacenter, shortId, counts, about.agreeing, about.awareness, isStale], () => terms([

@@ -50,14 +50,15 @@ export class OverviewView {
       )]);
       return;
     }
-    const { findings, notes } = report;
+    const { findings, notes, not_asked: notAsked = 0 } = report;
     const hasServices = this.#catalog.isKnown;
     const isPartial = !!this.#cluster.about.partial;
     this.#verdict.replaceChildren(statusMark(verdict, HEADLINES[verdict]));
     this.#checked.replaceChildren(
       `${findings.length ? counted(findings.length, "problem") : "No problems"} found${hasServices ? "" : " among the members"}. `,
-      `${report.responded.toLocaleString()} of ${counted(report.asked, "live member")} reported to ${report.node} at `,
+      `${report.responded.toLocaleString()} of ${counted(report.asked + notAsked, "live member")} reported to ${report.node} at `,
       make("time", {}, timestamp(readTime(report.time))), ".",
+      notAsked ? ` There was no time to ask ${counted(notAsked, "member")}.` : "",
     );
     // A finding lists external nodes among its members.
     const external = new Set(findings.flatMap((one) => one.members).filter(this.#findExternal));

@@ -19,6 +19,14 @@ pytestmark = [
 
 TOKYO = timezone(timedelta(hours=9))
 SKIP_HOURS = "{ const now = Date.now; Date.now = () => now() + %d * 3600e3; }"
+LEAVE_OUT = """{
+  const send = window.fetch;
+  window.fetch = async (path, options) => {
+    const response = await send(path, options);
+    return /cluster.status/.test(path) ? Response.json({ ...await response.json(), not_asked: %d }) : response;
+  };
+}"""
+VERDICT_TEXT = "document.querySelector('.verdict').textContent"
 FAILURE_TIMES = "#timeline tr:has(.failed) td:first-child"
 
 
@@ -84,6 +92,15 @@ def test_maintenance_and_partial_failures_are_not_outages(page, tmp_path):
         expect(page, lanes("down"), ["postgres"])
         expect(page, lanes("degraded"), ["search", "web"])
         expect(page, lanes("maintenance"), ["cache"])
+
+
+def test_members_that_were_not_asked_are_counted(page, tmp_path):
+    with running_cluster(tmp_path, 1) as cluster:
+        page.open(f"{cluster.seed.url}/ui/")
+        expect(page, ".verdict h2", ["The cluster is healthy"])
+        page.evaluate(LEAVE_OUT % 2_300)
+        wait_until("the next status", lambda: "1 of 2,301" in page.evaluate(VERDICT_TEXT))
+        assert "2,300" in page.evaluate(VERDICT_TEXT)
 
 
 @pytest.mark.long
