@@ -5,7 +5,7 @@ unacknowledged fragments, which grows with each ack and halves on a timeout. A f
 clearly later is acknowledged (as in TCP's RACK), or when the channel makes no progress for a retransmission timeout.
 
 Channels take turns, one datagram each, under one rate limit. A backlog for one member therefore does not delay another,
-and a query to 1,000 members is spread over a quarter of a second.
+and a query to 1,000 members is spread over a quarter of a second, or longer if this node cannot keep up.
 """
 
 from collections.abc import Callable
@@ -54,6 +54,10 @@ REORDERING_RTTS = 0.5
 PACE_DATAGRAMS = 64
 PACE_S = 0.016
 """At most `PACE_DATAGRAMS` fragments are sent in this time, which leaves the event loop free for probes."""
+PACE_DATAGRAMS_BEHIND = 8
+BEHIND_S = 0.1
+"""The pace toward many members for this long after input has queued up. Each member that gets a query sends two
+datagrams back, so at the full pace a slow host would fall ever further behind, and answer pings seconds late."""
 
 RETRY_MIN_S = 0.05
 RETRY_MAX_S = 1.0
@@ -214,16 +218,27 @@ class TransferSender:
     def flush(self, now: float) -> None:
         """Send what the windows and the rate limit allow."""
         if now >= self._refill_at:
-            self._allowance = PACE_DATAGRAMS
-            self._refill_at = now + PACE_S
+            self._refill(now)
         while self._ready and self._allowance:
             channel = next(iter(self._ready))
             del self._ready[channel]
             if self._check_peer(now, channel) and self._send_next(now, channel):
                 self._allowance -= 1
                 self._ready[channel] = None
-        if self._ready:
+        # If the refill is overdue, its timer is armed already. A deadline in the past would look like a stall.
+        if self._ready and self._refill_at > now:
             self._context.timers.arm(self._refill_at, Timer.TRANSFER_PACE)
+
+    def _refill(self, now: float) -> None:
+        """Renew the allowance of the rate limit."""
+        is_fan_out = len(self._ready) > PACE_DATAGRAMS
+        # First contacts are expensive, so a burst to many members can take longer than `PACE_S`. If every received ack
+        # could then start another, one batch of acks would keep the node from its timers and pings for seconds.
+        if is_fan_out and self._context.timers.deadline(Timer.TRANSFER_PACE) is not None:
+            return
+        is_behind = now - self._context.behind_at < BEHIND_S
+        self._allowance = PACE_DATAGRAMS_BEHIND if is_fan_out and is_behind else PACE_DATAGRAMS
+        self._refill_at = now + PACE_S
 
     def _send_next(self, now: float, channel: _Channel) -> bool:
         """Send one fragment, and return False if the channel has to wait.

@@ -26,8 +26,8 @@ from shoal.protocol.swim.values.delivery import (
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import CAPABILITIES, decode_statement
-from shoal.protocol.wire.transfer import Fragment, FragmentAck
-from tests.protocol.swim.bench import only, profile_of
+from shoal.protocol.wire.transfer import Fragment, FragmentAck, Lane
+from tests.protocol.swim.bench import ME, only, profile_of, started
 from tests.protocol.wire.sample import author
 
 A, B, C, D = IDS = [author(number).id for number in range(1, 5)]
@@ -311,6 +311,47 @@ def test_query_stops_waiting_for_a_member_that_fails_after_its_ack():
     del link.engines[B]
     link.run(40)
     assert [ended.errors for ended in only(QueryEnded, link.seen[A])] == [{B: DeliveryError.FAILED}]
+
+
+@pytest.mark.parametrize(("size", "is_slowed"), [(10, False), (150, True), (250, True)])
+def test_query_to_many_members_slows_down_while_the_asker_is_behind(size, is_slowed):
+    members = [author(number) for number in range(2, size + 2)]
+    engine = started(ME, None, *(who.record(capabilities=CAPABILITIES) for who in members))
+
+    def count_asked(effects):
+        return sum(
+            isinstance(send.packet.messages[0], Fragment) for send in only(Send, effects) if send.packet.messages
+        )
+
+    engine.handle_backlog(0.0)
+    _, effects = engine.start_query(0.0, [who.id for who in members], "load", b"", 30.0)
+    assert count_asked(effects) == (transfer_sender.PACE_DATAGRAMS_BEHIND if is_slowed else size)
+    later = []
+    while (due := engine.next_deadline()) < transfer_sender.BEHIND_S + transfer_sender.PACE_S:
+        later.append(count_asked(engine.handle_timer(due)))
+    assert max(later) == min(size, transfer_sender.PACE_DATAGRAMS), "the full pace returns"
+
+
+@pytest.mark.parametrize("size", [150, 250])
+def test_reading_a_batch_of_acks_does_not_send_more_of_a_large_query(size):
+    """On a slow host, sending outlasts the pace. Each ack would then send another burst, before any timer could run."""
+    members = [author(number) for number in range(2, size + 2)]
+    engine = started(ME, None, *(who.record(capabilities=CAPABILITIES) for who in members))
+    engine.start_query(0.0, [who.id for who in members], "load", b"", 30.0)
+    ack = FragmentAck(engine.local.profile.start, Lane.QUERY, 0, b"", 0, 0, 0)
+    for index, who in enumerate(members[:2], 1):
+        assert not only(Send, engine.handle_packet(index * transfer_sender.PACE_S, who.id, Packet((ack,))))
+    assert len(only(Send, engine.handle_timer(2 * transfer_sender.PACE_S))) >= transfer_sender.PACE_DATAGRAMS
+
+
+def test_stall_during_a_large_query_postpones_the_timers_once():
+    members = [author(number) for number in range(2, 152)]
+    engine = started(ME, None, *(who.record(capabilities=CAPABILITIES) for who in members))
+    engine.start_query(0.0, [who.id for who in members], "load", b"", 30.0)
+    for number, who in enumerate(members[:5]):
+        ack = FragmentAck(engine.local.profile.start, Lane.QUERY, number, bytes(1), number, 0, 0)
+        engine.handle_packet(0.2, who.id, Packet((ack,)))
+    assert engine.counters.stalls == 1
 
 
 def test_canceled_and_empty_queries_end_once():
