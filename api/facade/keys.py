@@ -6,6 +6,7 @@ from shoal.api.answers.security import KeyAnswer, RotationAnswer
 from shoal.node.cluster.keyring import parse_key_id
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.rekey.rounds import rounds_s
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, derive_key_id
 
@@ -33,6 +34,11 @@ class Keys:
         """The certificate of the cluster's CA as PEM, if it has one."""
         authority = self._node.authority
         return None if authority is None else authority.certificate
+
+    @property
+    def asking_s(self) -> float:
+        """How much longer this cluster needs to confirm a change than a small one does."""
+        return rounds_s(self._node.membership.live_count)
 
     def list(self) -> tuple[KeyAnswer, ...]:
         """Return the keys, oldest first."""

@@ -19,8 +19,10 @@ from shoal.api.serf.cluster import Rejected
 from shoal.api.serf.framing import Fields, Record
 
 CONFIRM_TIMEOUT_S: Final = 5.0
-"""How long a command waits for all live members to confirm its change."""
+"""How long a command waits for all live members to confirm its change, apart from the time to ask them."""
 CONFIRM_POLL_S: Final = 0.05
+CONFIRM_POLLS: Final = 20
+"""Each poll scans the members, so a large cluster is polled only this often while they are being asked."""
 KEY_ID_LENGTH: Final = 8
 
 
@@ -35,9 +37,10 @@ async def install_key(facade: Facade, request: Fields) -> Record:
     with _changing_keys(facade):
         secret = _decode(request.text("Key"))
         key = _find(facade, key_id_of(secret)) or await facade.keys.add(secret)
-    with trio.move_on_after(CONFIRM_TIMEOUT_S):
+    asking_s = facade.keys.asking_s
+    with trio.move_on_after(CONFIRM_TIMEOUT_S + asking_s):
         while key["shown_count"] < key["member_count"]:
-            await trio.sleep(CONFIRM_POLL_S)
+            await trio.sleep(max(CONFIRM_POLL_S, asking_s / CONFIRM_POLLS))
             key = _find(facade, key["id"]) or key
     return _require_all(key["shown_count"], key["member_count"])
 

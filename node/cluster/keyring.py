@@ -4,7 +4,6 @@ This module adds the disk and the clock to `protocol.swim.keys`, which has the r
 """
 
 from collections.abc import Callable, Sequence
-from itertools import count
 from typing import cast
 
 import trio
@@ -16,7 +15,8 @@ from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
-from shoal.protocol.rekey.rotation import ASK_PAUSE_S, RotationDone, Step, choose_batch, rotate
+from shoal.protocol.rekey.rotation import RotationDone, Step, rotate
+from shoal.protocol.rekey.rounds import ASK_PAUSE_S, ask_once, ask_until, rounds_s
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyChange, KeyStep
@@ -24,7 +24,7 @@ from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyCha
 ASK_ROUNDS_MAX = 600
 """A new key is resent for two minutes to members that have not confirmed it."""
 USE_LONGEST_S = 3.0
-"""How long `use` and `retire` wait for all members to confirm a key."""
+"""How long `use` and `retire` wait for all members to confirm a key, apart from the time that it takes to ask them."""
 
 _RESULTS = {KeyStep.ADD: "installed", KeyStep.USE: "in use", KeyStep.RETIRE: "retired"}
 
@@ -68,12 +68,12 @@ class ClusterKeys:
         while True:
             await self._added.wait()
             self._added = trio.Event()
-            for turn in range(ASK_ROUNDS_MAX):
-                missing = self._driver.engine.keys.lacking(self.keyring.newest_key_id)
-                if not missing:
-                    break
-                self.send_keys(choose_batch(missing, turn))
-                await trio.sleep(ASK_PAUSE_S)
+            until = trio.current_time() + ASK_ROUNDS_MAX * ASK_PAUSE_S
+            await self._ask_until(until, lambda: self._driver.engine.keys.lacking(self.keyring.newest_key_id))
+
+    async def _ask_until(self, until: float, find: Callable[[], list[MemberId]]) -> None:
+        for step in ask_until(trio.current_time, until, find):
+            await self._carry_out(step)
 
     # --- changes --------------------------------------------------------------------------------
 
@@ -182,12 +182,8 @@ class ClusterKeys:
             InvalidRequest: some have not.
         """
         engine = self._driver.engine
-        with trio.move_on_after(USE_LONGEST_S):
-            for turn in count():
-                if not (missing := engine.keys.lacking(key_id)):
-                    return
-                self.send_keys(choose_batch(missing, turn))
-                await trio.sleep(ASK_PAUSE_S)
+        timeout_s = USE_LONGEST_S + rounds_s(len(engine.keys.lacking(key_id)))
+        await self._ask_until(trio.current_time() + timeout_s, lambda: engine.keys.lacking(key_id))
         if missing := engine.keys.lacking(key_id):
             members = [engine.membership.get(id) for id in missing[:5]]
             names = ", ".join(engine.membership.shown_name(member) for member in members if member is not None)
@@ -197,21 +193,28 @@ class ClusterKeys:
             )
 
     async def confirm(self, timeout_s: float) -> int:
-        """Wait until all live members report this node's key changes. Return how many have not when time is up."""
+        """Wait until all live members report this node's key changes. Return how many have not when time is up.
+
+        A large cluster gets the time that it takes to ask its members, in addition to `timeout_s`.
+        """
         engine = self._driver.engine
-        deadline = trio.current_time() + timeout_s
-        turns = count()
-        behind = [id for id in engine.membership.live_ids() if id != engine.membership.own_id]
-        while behind and trio.current_time() < deadline:
-            self.send_keys(choose_batch(behind, next(turns)))
-            await trio.sleep(ASK_PAUSE_S)
-            behind = [id for id in behind if engine.membership.is_live(id) and engine.keys.is_behind(id)]
-        return len(behind)
+        peers = [id for id in engine.membership.live_ids() if id != engine.membership.own_id]
+        until = trio.current_time() + timeout_s + rounds_s(len(peers))
+
+        def behind() -> list[MemberId]:
+            return [id for id in peers if engine.membership.is_live(id) and engine.keys.is_behind(id)]
+
+        for step in ask_once(peers):  # what a member reported earlier may be out of date
+            await self._carry_out(step)
+        await self._ask_until(until, behind)
+        return len(behind())
 
     def send_keys(self, members: Sequence[MemberId]) -> None:
         """Send some members the keys that they may lack, and ask which ones they hold."""
+        driver = self._driver
         for id in members:
-            self._driver.perform(self._driver.engine.send_keys(self._driver.now, id))
+            if driver.engine.membership.is_live(id):  # a long round may outlast a member
+                driver.perform(driver.engine.send_keys(driver.now, id))
 
     # --- a whole rotation -----------------------------------------------------------------------
 

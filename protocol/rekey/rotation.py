@@ -4,7 +4,8 @@
 
     1. Wait up to 10 s for all live members to learn the revocations.
     2. Add the new key, and send it to each existing member until all confirm it, up to 30 s from the start.
-    3. Make it primary, retire all other keys, and wait up to 10 s for all members to confirm that.
+    3. Make it primary, retire all other keys, and wait up to 10 s for all members to confirm that. A large
+       cluster gets longer (`rounds_s`). The first two steps do not, because all members resume joins after 30 s.
 
 When a node starts using the new key, it ends all earlier keys, including any that the rotating node never saw (see
 `succession`). That also settles concurrent rotations, so neither needs to retire the other's key.
@@ -13,13 +14,13 @@ A member that is slow or away gets the key when it next responds, because existi
 reconnect.
 """
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator
 from contextlib import suppress
-from itertools import count
 
 import msgspec
 
 from shoal.protocol.error import InvalidRequest
+from shoal.protocol.rekey.rounds import AskStep, ask_until, rounds_s
 from shoal.protocol.rekey.updater import KeyUpdater
 from shoal.protocol.status import Status
 from shoal.protocol.swim.engine import Engine
@@ -31,17 +32,13 @@ from shoal.protocol.wire.key_change import KEY_COUNT_MAX, KeyChange, KeyStep
 AGREE_LONGEST_S = 10.0
 """The timeout for step 1. An idle cluster needs less than a second."""
 FOLLOW_LONGEST_S = 10.0
-"""The timeout for step 3."""
-ASK_BATCH = 64
-"""Members contacted per batch."""
-ASK_PAUSE_S = 0.2
-"""The pause between batches. 1,000 members take about 3 s."""
+"""The timeout for step 3, apart from the time that it takes to ask everyone."""
 NOBODY_FOLLOWS = (
     f"no other member confirmed the new key within {CLOSED_S:g} s, so the old key stays in use: try again in a "
     "minute, or on a member that has been up longer"
 )
 
-Step = float | tuple[MemberId, ...] | KeyChange
+Step = AskStep | KeyChange
 """Sleep for this many seconds, send keys to these members, or store and apply this change."""
 Sign = Callable[[KeyStep, bytes], KeyChange]
 """Signs a change. It takes the key itself for ADD, and its ID otherwise."""
@@ -69,12 +66,6 @@ class RotationDone(msgspec.Struct, frozen=True):
 Rotation = Generator[Step, InvalidRequest | None, RotationDone]
 
 
-def choose_batch(ids: Sequence[MemberId], turn: int) -> tuple[MemberId, ...]:
-    """Return the members for the nth batch, round-robin, so that unresponsive members cannot starve the rest."""
-    start = turn * ASK_BATCH % len(ids) if ids else 0
-    return (*ids[start:], *ids[:start])[:ASK_BATCH]
-
-
 def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Sign) -> Rotation:
     """Yield the steps of a rotation to a new key, and return its result.
 
@@ -90,7 +81,7 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
     engine.keys.begin_rotation(began)
     try:
         # Step 1: let the revocations spread, so that nobody passes the new key to a revoked member.
-        yield from _ask(clock, began + AGREE_LONGEST_S, lambda: engine.context.disagreeing_since(began))
+        yield from ask_until(clock, began + AGREE_LONGEST_S, lambda: engine.context.disagreeing_since(began))
 
         # Step 2: add and distribute the new key.
         sponsors = keyring.sponsors()
@@ -107,7 +98,7 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
             is_installed = key_id in keyring.key_ids  # a concurrent change may have removed it
             return engine.keys.lacking(key_id) if is_installed else []
 
-        missing = yield from _ask(clock, began + CLOSED_S, lacking)
+        missing = yield from ask_until(clock, began + CLOSED_S, lacking)
         nobody_accepted = bool(missing) and not _is_shown(engine, key_id)
         if nobody_accepted:  # using the key would cut this node off
             yield sign(KeyStep.RETIRE, key_id)
@@ -124,7 +115,8 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
                 raise _changed_elsewhere(keyring, key_id) from None
             raise _refused(engine, sponsors | keyring.sponsors()) from None
         yield from _retire(sign, *others)
-        behind = yield from _ask(clock, clock() + FOLLOW_LONGEST_S, engine.keys.behind)
+        follow_s = FOLLOW_LONGEST_S + rounds_s(engine.membership.live_count)
+        behind = yield from ask_until(clock, clock() + follow_s, engine.keys.behind)
     finally:
         engine.keys.end_rotation()
     if keyring.primary != key_id:
@@ -169,17 +161,6 @@ def _refused(engine: Engine, sponsors: frozenset[MemberId]) -> RotationIncomplet
     return RotationIncomplete(
         f"{NOBODY_FOLLOWS}. Unused keys were added by {', '.join(names)}: revoke any you do not trust"
     )
-
-
-def _ask(
-    clock: Callable[[], float], until: float, find: Callable[[], list[MemberId]]
-) -> Generator[Step, InvalidRequest | None, list[MemberId]]:
-    """Send keys to the members that `find` returns, until there are none or time is up. Return those that remain."""
-    turns = count()
-    while (found := find()) and clock() < until:
-        yield choose_batch(found, next(turns))
-        yield ASK_PAUSE_S
-    return found
 
 
 def _is_shown(engine: Engine, key_id: bytes) -> bool:

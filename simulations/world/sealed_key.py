@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from shoal.node.cluster.keyring import ASK_ROUNDS_MAX
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.rekey.rotation import ASK_PAUSE_S, Rotation, RotationDone, choose_batch, rotate
+from shoal.protocol.rekey.rotation import Rotation, RotationDone, rotate
+from shoal.protocol.rekey.rounds import ASK_BATCH, ASK_PAUSE_S, BATCH_PAUSE_S
 from shoal.protocol.security.identity import Entropy
 from shoal.protocol.swim.effects import KeyChangeReceived
 from shoal.protocol.swim.keys.keyring import Keyring
@@ -70,7 +71,7 @@ class SealedKeys:
         change = self._sign(node, KeyStep.USE, key_id)
         missing = self.not_shown_by(node, key_id)
         if missing and not force:
-            self._ask(node, choose_batch(missing, 0))
+            self._ask(node, missing[:ASK_BATCH])
             live_count = node.engine.membership.live_count
             raise InvalidRequest(
                 f"{len(missing)} of {live_count} live members have not confirmed key {key_id.hex()} yet"
@@ -183,10 +184,18 @@ class SealedKeys:
             del self._asking[life]
             return
         self._asking[life] += 1
+        self._send_batch((node, life, missing))
+
+    def _send_batch(self, round: tuple[Node, tuple[int, int], list[MemberId]]) -> None:
+        node, life, missing = round
         now = self._world.now
-        if now >= node.paused_until:
-            self._ask(node, choose_batch(missing, self._asking[life]))
-        self._world.schedule.plan(max(now + ASK_PAUSE_S, node.paused_until), self._send_round, asked)
+        is_running = node.running and life == (node.index, node.life)
+        if is_running and now >= node.paused_until:
+            self._ask(node, missing[:ASK_BATCH])
+        if rest := missing[ASK_BATCH:]:
+            self._world.schedule.plan(max(now + BATCH_PAUSE_S, node.paused_until), self._send_batch, (node, life, rest))
+        else:
+            self._world.schedule.plan(max(now + ASK_PAUSE_S, node.paused_until), self._send_round, (node, life))
 
     def _ask(self, node: Node, members: Sequence[MemberId]) -> None:
         for id in members:

@@ -1,6 +1,5 @@
 """Replacing the cluster key: the order of the steps, which members they wait for, and incomplete rotations."""
 
-from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -11,17 +10,14 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.operator_signature import operator_id
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.rekey.rotation import (
-    ASK_BATCH,
-    ASK_PAUSE_S,
     FOLLOW_LONGEST_S,
     RotationDone,
     RotationIncomplete,
     Step,
-    choose_batch,
     rotate,
 )
+from shoal.protocol.rekey.rounds import ASK_PAUSE_S
 from shoal.protocol.swim.keys.sharing import CLOSED_S
-from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import KeyChange, KeyStep
 from shoal.protocol.wire.message import Claim, Packet
 from tests.node.node_harness import START_MS, NodeHarness
@@ -134,16 +130,6 @@ async def test_rotation_leaves_out_members_that_joined_after_a_revocation() -> N
 
 def _introduction(parts: NodeHarness) -> Packet:
     return Packet((), (Claim(parts.engine.local.record),))
-
-
-def test_unresponsive_members_do_not_starve_the_others() -> None:
-    ids = [MemberId(number.to_bytes(16, "big")) for number in range(3 * ASK_BATCH + 5)]
-    asked = [choose_batch(ids, turn) for turn in range(4)]
-    assert {id for batch in asked for id in batch} == set(ids)
-    assert all(len(batch) == ASK_BATCH for batch in asked)
-    assert all(not set(one) & set(next) for one, next in pairwise(asked[:3]))
-    assert choose_batch([], 3) == ()
-    assert choose_batch(ids[:2], 5) == tuple(ids[:2])
 
 
 OPERATOR = SigningKey.generate(lambda size: b"o" * size)

@@ -11,7 +11,7 @@ from shoal.node.cluster.keyring import ClusterKeys, parse_key_id
 from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.state import State, open_state
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.rekey.rotation import ASK_PAUSE_S
+from shoal.protocol.rekey.rounds import ASK_PAUSE_S
 from shoal.protocol.swim.keys.key_file import parse_key_file
 from tests.node.node_harness import NodeHarness
 
