@@ -98,6 +98,7 @@ READ_ROWS = tuple(
     for kind, when in (("first", "after a change"), ("again", "repeated"))
 )
 PROPAGATION_ROWS = (
+    ("memory", "Memory per node (RSS), with an empty catalog", "MiB"),
     ("lone", "A lone status change (median)", "s"),
     ("steady", "One among ten a second (median)", "s"),
     ("steady worst", "One among ten a second (worst)", "s"),

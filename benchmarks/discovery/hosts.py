@@ -7,10 +7,11 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from statistics import median
 
 from shoal.benchmarks.compare.network import SwitchedNetwork
 from shoal.benchmarks.discovery.agents import START_BATCH_SIZE, Agent, open_shoal, running_consul, total_cpu_s
-from shoal.benchmarks.process_cost import PROC, read_sent
+from shoal.benchmarks.process_cost import PROC, read_memory_mib, read_sent
 from shoal.benchmarks.progress import Progress
 from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.network import NamespaceNetwork
@@ -36,6 +37,11 @@ class Hosts:
     def cpu_s(self) -> float:
         """Return the CPU time per agent so far."""
         return total_cpu_s(self.agents) / len(self.agents)
+
+    def memory_mib(self) -> float:
+        """Return the median RSS of the agents. For Consul that is a client's, unless most agents are servers."""
+        readings = [read_memory_mib(agent.pid) for agent in self.agents]
+        return median(rss for rss, _ in readings)
 
     def read_counters(self) -> dict[str, float]:
         """Return the traffic and syncs per agent so far, and the verdicts of all. Only Shoal counts its syncs."""

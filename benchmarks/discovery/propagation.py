@@ -244,6 +244,9 @@ def measure_propagation(cluster: AbstractContextManager[Hosts], plan: Plan, reco
     """Start and fill a cluster, and pass each workload's samples to `record` as soon as they are known."""
     # The agents are killed before the pool is joined, which ends the blocking queries.
     with ThreadPoolExecutor(WATCHER_COUNT) as pool, cluster as hosts, ExitStack() as stack:
+        # Memory is read while the catalog is empty, so that it can stand beside the figures of `compare --only idle`.
+        hosts.settle()
+        record({"memory": [hosts.memory_mib()]})
         owners = [stack.enter_context(closing(Owner(agent))) for agent in hosts.agents]
         workloads = Workloads(hosts, owners, plan)
         stack.callback(workloads.watchers.stopped.set)

@@ -1,11 +1,11 @@
 """The blocks that draw on several parts: the summary, the README's headlines, and where they were measured."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from math import inf
 from textwrap import fill
 from typing import NamedTuple
 
-from shoal.benchmarks.report.parts import NODE_COUNT, PRODUCTS, PROPAGATION_PARTS, TOOLS
+from shoal.benchmarks.report.parts import PROPAGATION_PARTS, TOOLS
 from shoal.benchmarks.report.results import Reading, Results
 from shoal.benchmarks.report.tables import format_range, format_reading, markdown_table
 
@@ -30,6 +30,19 @@ class Comparison(NamedTuple):
     def title(self) -> str:
         """The label, with the mark that the pages explain."""
         return f"{self.label} {SATURATED_MARK}" if self.is_saturated else self.label
+
+
+class Headline(NamedTuple):
+    """A row of the README's table, which has a column for each of `HEADLINE_PRODUCTS`."""
+
+    row: Comparison
+    elsewhere: Mapping[str, tuple[str, str]] = {}
+    """The part and key of the reading, for each product that the row's own part does not run."""
+
+    def find_reading(self, results: Results, product: str) -> Reading | None:
+        """Return a product's reading, or None if it has not been measured."""
+        part, key = self.elsewhere.get(product, (self.row.part, self.row.key))
+        return results[part].readings.get(f"{product}: {key}") if part in results else None
 
 
 def _at_both_sizes(key: str, label: str, unit: str, *, saturates_from: float = inf) -> Iterator[Comparison]:
@@ -72,28 +85,29 @@ BESIDE_CONSUL = (
     Comparison("discovery", "read health", "Reads of a service with 200 instances", "/s", is_higher_better=True),
     Comparison("dns", "A 3", "CPU per DNS query, 3 instances", "µs"),
     Comparison("dns", "forward", "CPU per forwarded DNS query", "µs"),
+    Comparison(PROPAGATION_PARTS[20], "memory", "Memory per node (RSS), with an empty catalog", "MiB"),
 )
 SUMMARIES = {"serf": BESIDE_SERF, "consul": BESIDE_CONSUL}
 """The rows of each summary table, by the other product."""
 SUMMARIZED_PARTS = frozenset(row.part for rows in SUMMARIES.values() for row in rows)
 """No page has their full tables, which would repeat the summary's figures."""
+HEADLINE_PRODUCTS = {"shoal": "Shoal", "serf": TOOLS["serf"], "consul": TOOLS["consul"]}
 HEADLINES = (
-    Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s"),
-    Comparison("faults32", "rack_last", "Detect a dead rack, 8 of 32", "s"),
-    Comparison("heal32", "partition_last", "Detect a partition of 32", "s"),
-    Comparison("heal32", "partition_heal", "Heal that partition", "s"),
-    Comparison("events", "kill_last", "Detect a `kill -9`, 1 of 20", "s"),
-    Comparison("events", "no_grace_last", "The same, Shoal with `--restart-grace 0`", "s"),
-    Comparison("events", "leave_last", "See a graceful leave, 1 of 20", "s"),
-    Comparison("faults", "host_last", "Detect a dead host, 1 of 100", "s", is_saturated=True),
-    Comparison("faults", "rack_last", "Detect a dead rack, 25 of 100", "s", is_saturated=True),
-    Comparison("faults", "rack_bytes", "Sent per survivor for that rack", "kB"),
-    Comparison("heal100", "partition_last", "Detect a partition of 100", "s", is_saturated=True),
-    Comparison("heal100", "partition_heal", "Heal that partition", "s", is_saturated=True),
-    Comparison("heal100", "partition_total_cpu", "CPU per node for that partition and heal", "ms"),
-    Comparison("idle", "cpu", f"Idle CPU per node, among {NODE_COUNT}", "ms/s"),
-    Comparison("idle", "rss_http", "Memory per node (RSS), with Shoal's HTTP on", "MiB"),
+    Headline(Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s")),
+    Headline(Comparison("heal100", "partition_total_cpu", "CPU per node to detect and heal a partition of 100", "ms")),
+    Headline(Comparison(PROPAGATION_PARTS[20], "lone", "A health change reaches its watchers, 20 nodes", "s")),
+    Headline(
+        Comparison(
+            PROPAGATION_PARTS[60], "burst", "The same when a check fails on all 60 nodes", "s", is_saturated=True
+        )
+    ),
+    Headline(Comparison("dns", "A 3", "CPU per DNS lookup of a service", "µs")),
+    Headline(
+        Comparison("idle", "rss_http", "Memory per idle node (RSS)", "MiB"),
+        elsewhere={"consul": (PROPAGATION_PARTS[20], "memory")},
+    ),
 )
+"""Membership, discovery, large faults and memory. The rows must show where Shoal loses as well as where it wins."""
 
 
 def render_summary(results: Results, other: str) -> str:
@@ -129,15 +143,15 @@ def _ranges_overlap(*readings: Reading) -> bool:
 
 
 def render_headlines(results: Results) -> str:
-    """Return the README's table."""
-    versions = results["idle"].tools
-    products = [f"{title} {versions.get(title, '')}".strip() for title in PRODUCTS.values()]
-    rows = [
-        [row.title, *(_format(results[row.part].readings.get(f"{name}: {row.key}"), row.unit) for name in PRODUCTS)]
-        for row in HEADLINES
-        if row.part in results and f"shoal: {row.key}" in results[row.part].readings
-    ]
-    return markdown_table(["Encrypted, with LAN timings", *products], rows)
+    """Return the README's table. A row is left out if Shoal's own figure was not measured."""
+    versions = {tool: version for part in results.values() for tool, version in part.tools.items()}
+    titles = [f"{title} {versions.get(title, '')}".strip() for title in HEADLINE_PRODUCTS.values()]
+    rows = []
+    for headline in HEADLINES:
+        readings = {product: headline.find_reading(results, product) for product in HEADLINE_PRODUCTS}
+        if readings["shoal"] is not None:
+            rows.append([headline.row.title, *(_format(one, headline.row.unit) for one in readings.values())])
+    return markdown_table(["Encrypted, with LAN timings", *titles], rows)
 
 
 def render_environment(results: Results) -> str:

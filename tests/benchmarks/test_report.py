@@ -11,12 +11,14 @@ from shoal.benchmarks.report import command, parts
 from shoal.benchmarks.report.chart import describe_chart
 from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_blocks, render_page
 from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
-from shoal.benchmarks.report.summary import SUMMARIES, render_summary
+from shoal.benchmarks.report.summary import HEADLINES, SUMMARIES, render_headlines, render_summary
 from shoal.benchmarks.report.tables import build_tables, missed_targets
 from shoal.simulations.machine import ROOT, Machine
 from tests.support.generated import REGENERATE
 
 PING = "a ping, answered by a sealed ack"
+AWAITING_A_REPORT = {("propagation20", "memory")}
+"""The part and key of each reading that is newer than the saved results. Empty this after the next report."""
 
 
 @pytest.fixture
@@ -102,15 +104,36 @@ def test_older_release_sets_targets_but_gets_no_column():
     assert ["target ratio is 0.75" in miss for miss in missed_targets(results) if "heal100" in miss] == [True]
 
 
-def test_headlines_show_a_dead_host_and_rack_once_measured():
-    results = read_results(ROOT)
-    results.pop("faults", None)
-    assert "1 of 100" not in render_blocks(results)["headlines"]
-    readings = {"shoal: host_last": Reading(5.5), "serf: host_last": Reading(10), "shoal: rack_last": Reading(7)}
-    results["faults"] = PartResult("command", "machine", "commit", {}, readings)
-    headlines = render_blocks(results)["headlines"]
-    assert "1 of 100 † | 5.50 s | 10.0 s | - |" in headlines
-    assert "25 of 100 † | 7.00 s |" in headlines
+def make_part(readings: dict[str, float], **tools: str) -> PartResult:
+    return PartResult("command", "machine", "commit", tools, {key: Reading(value) for key, value in readings.items()})
+
+
+def test_headlines_leave_out_unmeasured_rows_and_mark_unmeasured_products() -> None:
+    results = {
+        "faults32": make_part({"shoal: host_last": 5.5, "serf: host_last": 10}, Serf="1.2"),
+        "propagation60": make_part({"shoal: burst": 2, "consul: burst": 1}, Consul="3.4"),
+        "dns": make_part({"consul: A 3": 90}),
+    }
+    head, _, host, burst = render_headlines(results).splitlines()
+    assert head.endswith("| Shoal | Serf 1.2 | Consul 3.4 |")
+    assert host.endswith("| 5.50 s | 10.0 s | - |")
+    assert burst.endswith("† | 2.00 s | - | 1.00 s |")
+
+
+def test_headline_for_memory_takes_only_consuls_figure_from_another_part() -> None:
+    results = {"idle": make_part({"shoal: rss_http": 60, "serf: rss_http": 15})}
+    assert render_headlines(results).endswith("| 60.0 MiB | 15.0 MiB | - |\n")
+    results["propagation20"] = make_part({"shoal: memory": 55, "consul: memory": 40})
+    assert render_headlines(results).endswith("| 60.0 MiB | 15.0 MiB | 40.0 MiB |\n")
+
+
+def test_every_headline_is_measured_and_repeats_a_row_of_a_summary() -> None:
+    assert len(render_headlines(read_results(ROOT)).splitlines()[2:]) == len(HEADLINES)
+    summarized = {(row.part, row.key): row for rows in SUMMARIES.values() for row in rows}
+    for row, elsewhere in HEADLINES:
+        original = summarized[row.part, row.key]
+        assert row._replace(label=original.label) == original
+        assert all(summarized[source].unit == row.unit for source in elsewhere.values())
 
 
 @pytest.mark.slow
@@ -189,7 +212,9 @@ def test_overlapping_ranges_are_level():
 
 @pytest.mark.parametrize("other", SUMMARIES)
 def test_every_row_of_the_summary_is_measured(other):
-    assert len(render_summary(read_results(ROOT), other).splitlines()[2:]) == len(SUMMARIES[other])
+    table = render_summary(read_results(ROOT), other)
+    missing = {(row.part, row.key) for row in SUMMARIES[other] if f"| {row.title} |" not in table}
+    assert missing <= AWAITING_A_REPORT
 
 
 def test_damaged_results_are_reported_and_left_alone(checkout, capsys):
