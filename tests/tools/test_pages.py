@@ -56,6 +56,18 @@ def test_reference_pages_are_current(name: str) -> None:
     assert (ROOT / "docs" / name).read_text() == PAGES[name](), REGENERATE
 
 
+def test_each_option_of_the_agent_is_in_its_section_or_among_the_settings() -> None:
+    section = (ROOT / "docs/commands.md").read_text().partition("\n## shoal agent\n")[2].partition("\n## ")[0]
+    own = set(re.findall(r"^      (-[\w-]+)", section, re.MULTILINE))
+    settings = set(re.findall(r"^\| `(--[\w-]+)", (ROOT / "docs/settings.md").read_text(), re.MULTILINE))
+    agent = shoal.get_command(click.Context(shoal), "agent")
+    assert agent is not None
+    visible = {option.opts[0] for option in agent.params if isinstance(option, click.Option) and not option.hidden}
+    assert visible <= own | settings
+    assert own & settings == {"--config", "--config-dir"}
+    assert "(settings.md)" in section
+
+
 @pytest.mark.parametrize("name", DIAGRAMS)
 def test_diagrams_are_current(name: str) -> None:
     assert (PICTURES / name).read_text() == DIAGRAMS[name](), REGENERATE

@@ -1,6 +1,6 @@
 """Generate docs/settings.md and docs/commands.md."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from copy import copy
 
 import click
@@ -8,7 +8,14 @@ import click
 from shoal.cli.root import shoal
 from shoal.cli.session import AGENT_OPTIONS, connection_options
 from shoal.node.config import config
-from shoal.node.config.flags import DIRECTORY_HELP, FILE_HELP, SETTINGS_POINTER, UnlistedSettingsCommand, metavar
+from shoal.node.config.flags import (
+    DIRECTORY_HELP,
+    FILE_HELP,
+    SETTINGS_POINTER,
+    SettingsCommand,
+    UnlistedSettingsCommand,
+    metavar,
+)
 from shoal.node.config.load import CONFIG_VARIABLE, DIRECTORY_VARIABLE
 from shoal.node.config.schema import Kind
 from tests.support import ROOT
@@ -68,7 +75,7 @@ COMMANDS = """\
 # Commands
 
 This page contains the `--help` text of every command. The [connection options](#connection-options) and the
-[agent's settings](#shoal-agent) are listed once, and each command that accepts them links there. The page is generated
+[agent's settings](settings.md) are listed once, and each command that accepts them links there. The page is generated
 by `make regenerate`.
 """
 CONNECTION = """
@@ -79,7 +86,7 @@ connect to the agent on this machine and read its admin token from the data dire
 
 """
 CONNECTION_LINK = "\nAlso accepts the [connection options](#connection-options).\n"
-SETTINGS_LINK = "\nAlso accepts every setting of [`shoal agent`](#shoal-agent).\n"
+SETTINGS_LINK = "\nAlso accepts every [setting](settings.md) as a flag.\n"
 
 
 def settings_table() -> str:
@@ -129,15 +136,22 @@ def _connection_section() -> str:
 
 
 def _help_with_links(command: click.Command, context: click.Context) -> str:
-    """Return a command's help as Markdown, with a link in place of the options that another section lists."""
+    """Return a command's help as Markdown, with a link in place of the options that are listed elsewhere."""
     if connects_to_agent(command):
-        shortened = copy(command)
-        shortened.params = [parameter for parameter in command.params if parameter.name not in AGENT_OPTIONS]
-        return _code_block(shortened.get_help(context)) + CONNECTION_LINK
+        return _help_without(AGENT_OPTIONS, command, context) + CONNECTION_LINK
+    if isinstance(command, SettingsCommand):
+        return _help_without(config.BY_KEY, command, context) + SETTINGS_LINK
     text = command.get_help(context)
     if isinstance(command, UnlistedSettingsCommand):
         return _code_block(text.removesuffix(SETTINGS_POINTER)) + SETTINGS_LINK
     return _code_block(text)
+
+
+def _help_without(names: Container[str], command: click.Command, context: click.Context) -> str:
+    """Return a command's help as a code block, leaving out the parameters with these names."""
+    shortened = copy(command)
+    shortened.params = [parameter for parameter in command.params if (parameter.name or "") not in names]
+    return _code_block(shortened.get_help(context))
 
 
 def _code_block(text: str) -> str:
