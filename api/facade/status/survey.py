@@ -40,7 +40,7 @@ SURVEY_S: Final = 6.5
 ASKING_S_MIN: Final = 1.0
 """Waves start for at least this long, however long their timeout is."""
 WAVE_WAIT_S: Final = 0.05
-"""The longest wait for a wave before the next. However many members are dead or far away, 5,000 are asked in 4 s."""
+"""The longest wait for a wave before the next. Even with a dead member in every wave, about 4,000 are asked in time."""
 PATH_CHECK_SHARE: Final = 0.5
 """The part of the timeout that a member may spend on testing its paths."""
 CACHE_S: Final = 5.0
