@@ -8,6 +8,7 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from random import random
 from typing import Any, Final
 
 import trio
@@ -16,7 +17,7 @@ from shoal.api.facade.client_memory import Account, Claim
 from shoal.api.http.pipeline import REPLAY, Replay
 from shoal.api.http.request import ACCOUNT, CLIENT_STATE, ClientState, Request
 from shoal.api.http.responses import INTERNAL_ERROR, TEXT_TYPE, Response
-from shoal.api.http.server.head_cache import CACHED_HEAD_SIZE_MAX, CACHED_HEADS_MAX, CachedHead
+from shoal.api.http.server.head_cache import ADMITTED_SHARE, CACHED_HEAD_SIZE_MAX, CACHED_HEADS_MAX, CachedHead
 from shoal.api.http.server.listener_state import Listener
 from shoal.api.http.server.malformed import TOO_LARGE, VERSION, describe
 from shoal.api.http.server.request_memory import (
@@ -300,8 +301,9 @@ class Connection:
         if not exchange.is_complete or not self._start_next_cycle():
             return False
         self._limit.mark_idle(self)
+        is_admitted = len(listener.heads) < CACHED_HEADS_MAX or random() < ADMITTED_SHARE
         # Blocking queries would only churn the cache, because their index changes.
-        if is_cacheable and replays and not self._has_waited:
+        if is_cacheable and replays and is_admitted and not self._has_waited:
             cached = CachedHead(replays[0], parsed if self._account.has_token else None)
             put_bounded(listener.heads, (self._server[0], head), cached, CACHED_HEADS_MAX)
         return not self.is_ending

@@ -15,6 +15,9 @@ from shoal.api.http.server.wire import encode_head, http_date
 
 CACHED_HEADS_MAX: Final = 512
 """A monitoring system sends one distinct head per service."""
+ADMITTED_SHARE: Final = 0.1
+"""The chance that a full cache admits a head, in place of its oldest. If it admitted all, a client that polls more
+heads than fit would always evict the one that it sends next. A head that is sent often still gets in soon."""
 CACHED_HEAD_SIZE_MAX: Final = 2 << 10
 """A typical head has 300 bytes."""
 CACHED_BODY_SIZE_MAX: Final = 32 << 10

@@ -164,12 +164,25 @@ async def test_replay_follows_the_node_and_the_token() -> None:
 async def test_cache_is_bounded(monkeypatch, replays) -> None:
     """A long head is not cached, and the oldest head is dropped at the limit."""
     monkeypatch.setattr(connection, "CACHED_HEADS_MAX", 2)
+    monkeypatch.setattr(connection, "ADMITTED_SHARE", 1.0)
     async with serving(make_app(MemoryNode())) as address:
         client = await RawClient.connect(address)
         long = "x" * head_cache.CACHED_HEAD_SIZE_MAX
         for query in (long, long, "a", "b", "c", "b", "c", "a"):
             await client.fetch("GET", f"/livez?{query}")
     assert [request.raw_query for request in replays] == [b"b", b"c"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [25, 40])
+async def test_a_cycle_of_more_heads_than_fit_is_mostly_replayed(monkeypatch, replays, count) -> None:
+    capacity, rounds = 20, 5
+    monkeypatch.setattr(connection, "CACHED_HEADS_MAX", capacity)
+    async with serving(make_app(MemoryNode())) as address:
+        client = await RawClient.connect(address)
+        for number in [*range(count)] * (1 + rounds):
+            await client.fetch("GET", f"/livez?{number}")
+    assert len(replays) > rounds * capacity / 2
 
 
 async def test_large_body_is_replayed_without_a_copy(replays) -> None:
