@@ -11,7 +11,7 @@ more or fewer exporters. The ranking prefers, in this order:
 
 import heapq
 from collections.abc import Callable, Iterable
-from functools import cache
+from functools import cache, partial
 from typing import Final, NamedTuple
 
 from shoal.node.node import Node
@@ -19,6 +19,7 @@ from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.dns import METRICS_ID
 from shoal.protocol.status import Status
+from shoal.protocol.swim.members.member import Member
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import EXPORTS_CATALOG
 
@@ -34,32 +35,44 @@ class Candidate(NamedTuple):
     offers_metrics: bool
 
 
-def read_candidates(node: Node) -> Steps[list[Candidate]]:
-    """Return the live members, except for those of older releases and those that serve no HTTP."""
-    candidates = []
-    for member in list(node.membership):
-        if member.serf_status is Status.ALIVE and member.record.capabilities & EXPORTS_CATALOG:
-            offers_metrics = METRICS_ID in node.catalog.of(member.id).services
-            candidates.append(Candidate(member.id, datacenter_of(member).lower(), offers_metrics))
-        yield
-    return candidates
-
-
 def read_own_exports(node: Node) -> Steps[Callable[[str], bool]]:
-    """Return a function that tells whether this node exports a lowercase datacenter. It ranks each one only once."""
-    candidates = yield from read_candidates(node)
+    """Return a function that tells whether this node exports a lowercase datacenter.
+
+    A node ranks highest in its own datacenter. Most find enough others that outrank them there among the first few
+    members, and need not read the rest.
+    """
+    own = _read_candidate(node, node.local)
+    if own is None:
+        return lambda _: False
+    candidates = []
+    outranked_count = 0
+    for member in list(node.membership):
+        if (candidate := _read_candidate(node, member)) is not None:
+            candidates.append(candidate)
+            outranked_count += _rank(own.datacenter, candidate) < _rank(own.datacenter, own)
+        if outranked_count >= EXPORTERS:
+            return lambda _: False
+        yield
 
     @cache
     def is_exporter(datacenter: str) -> bool:
-        return node.membership.own_id in choose_exporters(candidates, datacenter)
+        return own.id in choose_exporters(candidates, datacenter)
 
     return is_exporter
 
 
 def choose_exporters(candidates: Iterable[Candidate], datacenter: str) -> list[MemberId]:
     """Return the exporters of a datacenter, given in lowercase."""
+    return [candidate.id for candidate in heapq.nsmallest(EXPORTERS, candidates, key=partial(_rank, datacenter))]
 
-    def rank(candidate: Candidate) -> tuple[bool, bool, MemberId]:
-        return not candidate.offers_metrics, candidate.datacenter != datacenter, candidate.id
 
-    return [candidate.id for candidate in heapq.nsmallest(EXPORTERS, candidates, key=rank)]
+def _read_candidate(node: Node, member: Member) -> Candidate | None:
+    """Return None for a member that is not live, runs an older release or serves no HTTP."""
+    if member.serf_status is not Status.ALIVE or not member.record.capabilities & EXPORTS_CATALOG:
+        return None
+    offers_metrics = METRICS_ID in node.catalog.of(member.id).services
+    return Candidate(member.id, datacenter_of(member).lower(), offers_metrics)
+
+
+def _rank(datacenter: str, candidate: Candidate) -> tuple[bool, bool, MemberId]:
+    return not candidate.offers_metrics, candidate.datacenter != datacenter, candidate.id

@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.api.facade.exporters import read_own_exports
 from shoal.api.http.cache import RECENT_S
 from shoal.api.http.request import Request
 from shoal.protocol.catalog.check import Check, CheckStatus
@@ -72,3 +73,12 @@ async def test_small_reads_do_not_visit_every_member(monkeypatch, autojump_clock
     few = await lines_of_reads(monkeypatch, autojump_clock, FEW)
     many = await lines_of_reads(monkeypatch, autojump_clock, MANY)
     assert {read: many[read] - few[read] for read in few if many[read] - few[read] >= MANY - FEW} == {}
+
+
+async def test_an_agent_that_is_outranked_does_not_rank_the_others():
+    def lines(size):
+        node = crowd(size).node
+        assert not finish(read_own_exports(node))("dc1")
+        return count_lines(lambda: finish(read_own_exports(node)))
+
+    assert lines(8) == lines(16)
