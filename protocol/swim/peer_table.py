@@ -22,7 +22,6 @@ from typing import Final
 
 import msgspec
 
-from shoal.protocol.swim.members.membership import CHANGED_MAX
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 
@@ -40,6 +39,8 @@ RETURN_WAIT_S: Final = 1.5
 """How long a lookup without a result waits for the facts of a peer that has just returned. DNS clients retry at 2 s."""
 DOUBT_INTERVALS: Final = 45
 """Probe intervals for which a large loss is doubted: enough for a switch to fail over, or for a rack to reboot."""
+CHANGED_MAX: Final = 4_096
+"""Changes that `changed_since` can report. A reader that is further behind reads every peer again."""
 LARGE_LOSS_MIN: Final = 2
 """If a single peer goes silent, its own failure is the likeliest explanation."""
 
