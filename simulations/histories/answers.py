@@ -27,8 +27,8 @@ class Answers:
         self._absence: tuple[str, float] | None = None
         """Whether it last listed the owner as failed or as left, and when."""
 
-    def check(self, answer: Answer) -> Breaches:
-        """Check the next answer."""
+    def check(self, answer: Answer, *, is_new_process: bool) -> Breaches:
+        """Check the next answer. `is_new_process` says that the owner was started after the node last served it."""
         owner = self._owner
         before = self._listed
         self._listed = listed = answer.of(owner.id)
@@ -51,7 +51,7 @@ class Answers:
         if not has_excuse:
             yield from self._deploy_never_empties(before)
         if self._absence is not None:
-            yield from self._returning_member_is_current(answer, *self._absence)
+            yield from self._returning_member_is_current(answer, *self._absence, is_new_process=is_new_process)
 
     def _deploy_never_empties(self, before: frozenset[Instance]) -> Breaches:
         owner = self._owner
@@ -69,7 +69,9 @@ class Answers:
                 return False
         return instance not in self._owner.removed_at
 
-    def _returning_member_is_current(self, answer: Answer, status: str, absent_at: float) -> Breaches:
+    def _returning_member_is_current(
+        self, answer: Answer, status: str, absent_at: float, *, is_new_process: bool
+    ) -> Breaches:
         owner = self._owner
         settled_at = absent_at - self._truth.seconds(bounds.EARLY)
         returned = f"{owner.name} was listed as {status} at {absent_at:.1f} s"
@@ -77,8 +79,9 @@ class Answers:
         if outdated and (status == "left" or not answer.is_partial):
             yield f"returning/{status}", f"{show(outdated)} is passing, although it was removed before {returned}"
         expected = [one for one, since in owner.instances[answer.service].items() if since < settled_at]
-        # A member that left joins like a new one, whose services may take a moment. `lacking` bounds that.
-        if status == "failed" and expected and not self._listed and not answer.is_partial:
+        # A member that left or rebooted joins like a new one, whose services may take a moment. `lacking` bounds it.
+        is_same_process = status == "failed" and not is_new_process
+        if is_same_process and expected and not self._listed and not answer.is_partial:
             yield "returning/denied", f"a complete view lacks {show(expected)}, registered before {returned}"
 
 

@@ -64,6 +64,8 @@ class Run:
     """The members that it has ever listed."""
     was_live: set[Member] = field(default_factory=set)
     live_since: dict[Member, float] = field(default_factory=dict)
+    served_process: dict[Member, float] = field(default_factory=dict)
+    """The start time of the latest process of each member whose services it has certainly had."""
     gone_since: dict[Member, tuple[str, float]] = field(default_factory=dict)
     """The members that it lists as failed or left: which of the two, and since when."""
     kept_since: dict[tuple[Member, str, int], float] = field(default_factory=dict)
@@ -298,6 +300,8 @@ class Observer:
         gone_before, run.gone_since = run.gone_since, {}
         for member, status in statuses.items():
             if status in LIVE:
+                if member in gone_before and self.is_new_process(member):  # it boots like a host that joins
+                    self.known.pop(member, None)
                 self._record_live(member, view)
             else:
                 earlier_status, since = gone_before.get(member, (status, now))
@@ -323,6 +327,10 @@ class Observer:
             self.member.has_joined = self.was_in_cluster = True
         self.has_had_peer |= bool(live)
 
+    def is_new_process(self, member: Member) -> bool:
+        """Return whether a member has been started since this node last served its services."""
+        return member.started_at > self.run.served_process.get(member, -inf)
+
     def _learn_from(self, peers: list["Observer"]) -> None:
         """A node that joins finds the members that all its peers know well, whichever of them it syncs with."""
         now = self._truth.now
@@ -338,6 +346,9 @@ class Observer:
         has_namesake = any(other is not member and other.name == member.name for other in run.live_since)
         if view.serves(member.service) and not has_namesake:
             self.known[member] = min(self.known[member], truth.now)
+            has_spread = truth.now >= member.started_at + truth.seconds(bounds.SPREAD)
+            if member not in run.served_process or (has_spread and member not in run.outages):
+                run.served_process[member] = member.started_at
         host = view.members[member.id].host
         if member in self.paths.connected and self.member.contacts.get(member, ("",))[0] != host:
             self.member.contacts[member] = (host, truth.now)

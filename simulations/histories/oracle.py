@@ -5,6 +5,7 @@ A violation is named after its promise, and the way in which that was broken:
     detector     No member is failed, or has its services denied, before the configured timeouts have passed.
                  With a link timeout, that is the timeout of another datacenter's member that has no live neighbor.
     lacking      A node that lacks a live member's services returns an error in place of an empty result.
+                 The services of a member that joins, or boots after a failure, first have the time to spread.
     doubt        A large loss is doubted for 45 probe intervals. No view is partial without a reason.
     isolation    A running node that loses all of two or more peers to silence is isolated. No other node is.
     seeds        A new node serves its own services within 10 s. A node that has been ready stays ready.
@@ -301,7 +302,7 @@ class Oracle:
     def _answer_is_right(self, node: Observer, answer: Answer) -> Breaches:
         for owner in self._truth.members:
             answers = node.run.answers.setdefault((answer.service, owner), Answers(owner, self._truth))
-            yield from answers.check(answer)
+            yield from answers.check(answer, is_new_process=node.is_new_process(owner))
 
     def _watchers_are_current(self, node: Observer, view: View) -> Breaches:
         if len(set(view.deployed.values())) > 1:
