@@ -1,10 +1,11 @@
-"""Detect performance regressions by comparing costs with the baselines in the repository.
+"""Detect performance regressions by comparing costs with a baseline.
 
     python -m benchmarks check            measure, compare, exit 1 on a regression
     python -m benchmarks check --write    measure, and make this the baseline
 
     python -m benchmarks compare --nodes 20 --json > run.json      about 20 minutes
-    python -m benchmarks check --comparison run.json               real clusters: memory, idle CPU, detection
+    python -m benchmarks check --comparison run.json --write       save a run of real clusters, before a change
+    python -m benchmarks check --comparison later.json             compare memory, idle CPU and detection with it
 
 By default, the check compares only counts, which other load on the machine does not affect: the instructions of each
 kernel (function calls without valgrind), and the function calls and modules of `shoal up`. Only `--by cpu` and

@@ -10,7 +10,7 @@ from shoal.benchmarks.compare.row import ROWS
 from shoal.simulations.machine import ROOT
 
 FILES = {Unit.CLUSTERS: ROOT / "benchmarks" / "clusters.json", Unit.GROWTH: ROOT / "benchmarks" / "growth.json"}
-"""The baseline file for each of the two commands."""
+"""Where `--write` saves a run of each of the two commands. Git ignores them, because times depend on the machine."""
 GUARDED = {row.title for row in ROWS if row.is_guarded}
 GUARDED_CURVES = ("cpu", "pss", "simulator-cpu", "simulator-memory", "bytes", "packets", "last")
 """The curves that are stable from run to run."""

@@ -22,8 +22,8 @@ GOOD, LOST, UNUSABLE = 0, 1, 2
 @click.command("check")
 @click.option("--write", is_flag=True, help="Save the measurements as the new baseline.")
 @click.option("--comparison", type=click.Path(path_type=Path), metavar="FILE",
-              help="Instead of measuring, check this output of `compare --json` or `scale --json` against "
-                   "benchmarks/clusters.json or growth.json.")  # fmt: skip
+              help="Instead of measuring, check this output of `compare --json` or `scale --json` against the "
+                   "one that was saved with --write. Without a saved one, only show its ratios.")  # fmt: skip
 @click.option("--baseline", "file", type=click.Path(path_type=Path), metavar="FILE", help="Use this baseline file.")
 @click.option("--by", type=click.Choice([unit.value for unit in KERNEL_UNITS]), metavar="UNIT",
               help="Measure only the components, by instructions, calls or cpu. By default, counts instructions "
@@ -70,11 +70,14 @@ def _check_clusters(comparison: Path, file: Path | None, *, write: bool, as_json
     """Compare previously measured ratios with the baseline, or save them as the baseline."""
     measured = read_clusters(comparison)
     ((unit, now),) = measured.ratios.items()
+    is_first_run = file is None and not FILES[unit].exists()
     file = file or FILES[unit]
     if write:
         write_baseline(file, measured)
         print(f"Saved {len(now)} ratios to {file}.")
         return GOOD
+    if is_first_run:
+        return _show(Baseline({}, {}), measured.machine, unit, compare({}, now), as_json=as_json)
     baseline = read_baseline(file, comparison)
     rows = compare(baseline.ratios.get(unit, {}), now)
     if all(row.change is None for row in rows):
@@ -126,6 +129,10 @@ def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: 
         print("Cost by function calls.")
     else:
         print(f"Cost by {unit.value}, relative to the reference kernel. Any startup figures are plain counts.")
+    if not baseline.ratios:
+        print(f"\n{format_rows(rows)}\n")
+        print("Nothing was compared, because no earlier run is saved; run with --write to make this one the baseline.")
+        return
     print(f"Now: commit {machine.get('commit')}, {machine.get('python')}; baseline: commit {baseline.commit}.")
     if machine.get("python") != baseline.python:
         print(f"The baseline was measured on {baseline.python}: the interpreter may explain some changes.")

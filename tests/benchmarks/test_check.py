@@ -9,6 +9,7 @@ import pytest
 
 from shoal.benchmarks.check import command, measurement
 from shoal.benchmarks.check.baseline import DEFAULT_FILE, BadBaseline, Baseline, read_baseline, write_baseline
+from shoal.benchmarks.check.clusters import FILES
 from shoal.benchmarks.check.measurement import KERNEL_UNITS, TINY_LABELS, Unit
 from shoal.benchmarks.check.start import measure_start
 from shoal.benchmarks.check.verdict import compare, format_rows
@@ -231,6 +232,17 @@ def test_check_detects_an_idle_cpu_regression(tmp_path: Path, capsys: pytest.Cap
     assert main([*base, _write_comparison(tmp_path / "run.json", 1.3, "serf"), "--json"]) == 1
     report = json.loads(capsys.readouterr().out)
     assert (report["unit"], report["machine"]["commit"]) == ("clusters", "abc")
+
+
+def test_a_first_comparison_is_shown_and_can_become_the_baseline(tmp_path, capsys, monkeypatch) -> None:
+    monkeypatch.setitem(FILES, Unit.CLUSTERS, tmp_path / "clusters.json")
+    first = ["check", "--comparison", _write_comparison(tmp_path / "first.json", 1.0, "serf")]
+    assert main(first) == 0
+    out = capsys.readouterr().out
+    assert "idle CPU per node, 20 nodes, beside serf" in out
+    assert "Nothing was compared" in out
+    assert main([*first, "--write"]) == 0
+    assert main(["check", "--comparison", _write_comparison(tmp_path / "later.json", 1.3, "serf")]) == 1
 
 
 def _write_growth(file: Path, cpu: float, *, sizes: tuple[int, ...] = (5, 200)) -> str:
