@@ -7,6 +7,7 @@ whole directory was replaced.
 
 import logging
 import os
+from codecs import BOM_UTF8
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -174,7 +175,8 @@ def read_inheritance_file(directory: Path) -> tuple[bytes, Inheritance] | None:
 def _read_text(path: Path) -> str | None:
     """Return a file's text, an empty string if it is missing or forbidden, or None after a transient error."""
     try:
-        return read_start(path, KEY_FILE_SIZE_MAX + 1).decode("utf-8-sig", errors="replace")
+        # The codec `utf-8-sig` would be imported here, at the first periodic check, which may be during the start.
+        return read_start(path, KEY_FILE_SIZE_MAX + 1).removeprefix(BOM_UTF8).decode(errors="replace")
     except (FileNotFoundError, PermissionError):
         return ""
     except OSError:
