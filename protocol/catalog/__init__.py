@@ -8,6 +8,8 @@
     listed                services and checks with their catalog indexes
     external              nodes without an agent; `external_definition` has the definitions of their checks
     horizon               what remains of the oldest deregistrations of external nodes
+    loss                  what tells a lost service from a retired one; `ending` says how an ephemeral member ended
+    expectation           where an operator expects a service to have a usable instance
     registration          parses registrations in Consul's JSON format, using `fields`, `duration` and `text`
     dns                   names and tags that have a special meaning in DNS
     read_policy           what a node sends while it may lack part of the catalog

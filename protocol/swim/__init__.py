@@ -5,6 +5,7 @@ Read in this order:
     effects             what the engine asks its driver to do
     engine              the inputs, and the tables that route member events and timers
     components          how the components are built; context is the state that they share
+    member_events       how the components tell each other about a member
     settings, timers    the tunables, and the queue of deadlines
     own_record          this node's record, incarnation and refutations
     updates/            merging claims into the member list; dispatch handles the other messages

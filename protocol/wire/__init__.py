@@ -9,6 +9,9 @@ Read in this order:
     layout        the table-driven codec of the simple messages
     packet        the codec for datagrams
     stream        the codec for stream messages; sync has those of a push-pull sync
+    relay         the messages of the relay tree, which carries facts
+    segment       the signed units of an event log, and their messages; user_event encodes the events inside
+    transfer      reliable transfers between two members, with the bodies of queries and responses
     framing       length-prefixed frames on a stream
 
 A new family of messages gets a module like `sync`, with an encoder and a table of readers that `packet` or `stream`

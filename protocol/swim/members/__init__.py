@@ -7,11 +7,14 @@ Read in this order:
     membership        the list itself; live_set and name_index are its indexes
     datacenters       the live members of each datacenter
     fact_store        the merge rules and size limits of facts; fact_overflow adds capacity for long-lived peers
+    fact_shares       which owner gives way when the store is full
+    fact_digest       the digest of an owner's facts; coverage says from it whether a copy is current
     tags              the fact for tags that do not fit in a record
     view_hash         the digest that nodes compare to detect differences
     admission         license and seat checks for newcomers
     large_values      which members cannot read large tags and services
     revocations       banned ids
+    unheard           the members that this node does not pass on after an absence
     address_book      every peer ever seen, for reconnecting
     losses            the missing contacts by age, and how their retries fade
     address_proof     which addresses are verified
