@@ -72,7 +72,7 @@ class Listings:
     """Stores services and checks. They are visible only while their node has an entry in `names`."""
 
     def __init__(self, first_index: int, *, tracks_changes: bool) -> None:
-        self.topics = TopicIndex(first_index, self._sources)
+        self.topics = TopicIndex(first_index, self._sources, self._count_topics)
         self.nodes: dict[MemberId, NodeFacts] = {}
         self.names: dict[MemberId, str] = {}
         """The display name of each listed node."""
@@ -138,6 +138,10 @@ class Listings:
     def _has_source(self, datacenter: str, source: Topic) -> bool:
         _, owner = source
         return isinstance(owner, bytes) and self.nodes[MemberId(owner)].datacenter == datacenter
+
+    def _count_topics(self) -> int:
+        """Each node has a topic and is a source of two kinds. Each service has topics for instances and checks."""
+        return 3 * len(self.nodes) + 2 * len(self.by_name)
 
     def touch(self, id: MemberId, topics: Collection[Topic], sources: Collection[Topic] = ()) -> int:
         """Touch the topics that show a change of a stored node, and return the index of that change."""

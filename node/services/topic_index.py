@@ -19,9 +19,10 @@ import trio
 from shoal.protocol.bounded import discard_from, put_bounded
 
 TOPICS_MAX = 16_384
-"""Topics whose index is stored. The others report the highest index that was evicted."""
+"""Topics whose index is stored, beyond those that the catalog needs. The others report the highest index that was
+evicted, so each eviction makes all of them look changed."""
 PARTS_MAX = 64
-"""Datacenters that get a part, each of up to `TOPICS_MAX` topics. Any others use the cluster-wide index."""
+"""Datacenters that get a part, each with the same limit on topics. Any others use the cluster-wide index."""
 SOURCES_MIN = 8
 """The index of a topic with at least this many sources is cached until a source changes."""
 
@@ -55,8 +56,15 @@ class TopicIndex:
     A change that adds or removes a source of a topic must also touch the topic itself.
     """
 
-    def __init__(self, first_index: int, sources: Callable[[Topic], Collection[Topic]] = lambda _: ()) -> None:
+    def __init__(
+        self,
+        first_index: int,
+        sources: Callable[[Topic], Collection[Topic]] = lambda _: (),
+        count_needed: Callable[[], int] = lambda: 0,
+    ) -> None:
+        """`count_needed` returns how many topics the nodes and services that exist now can have."""
         self._sources = sources
+        self._count_needed = count_needed
         self._changed: OrderedDict[Topic, int] = OrderedDict()
         self._waiting: dict[Topic, _Waiting] = {}
         self._waiting_on: dict[Topic, dict[Topic, None]] = {}
@@ -79,7 +87,7 @@ class TopicIndex:
             def sources(topic: Topic) -> list[Topic]:
                 return [source for source in self._sources(topic) if includes(datacenter, source)]
 
-            part = self._parts[datacenter] = TopicIndex(self.floor, sources)
+            part = self._parts[datacenter] = TopicIndex(self.floor, sources, self._count_needed)
             part._changed = self._changed.copy()
         return self._parts.get(datacenter, self)
 
@@ -147,7 +155,11 @@ class TopicIndex:
             self._source_changed = self.newest
             for topic in tuple(self._waiting_on.get(source, ())):
                 self._end_waiting(topic)
-        while len(self._changed) > TOPICS_MAX:
+        if len(self._changed) > TOPICS_MAX:
+            self._evict()
+
+    def _evict(self) -> None:
+        while len(self._changed) > TOPICS_MAX + self._count_needed():
             _, index = self._changed.popitem(last=False)
             self.floor = max(self.floor, index)
 

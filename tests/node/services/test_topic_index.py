@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.node.services.topic_index import SOURCES_MIN, Topic, TopicIndex
+from tests.api.memory_node import MemoryNode, remote_service
 from tests.support.work import count_lines
 
 FIRST = 1_000
@@ -72,3 +73,21 @@ def test_source_change_cost_is_independent_of_topic_count() -> None:
     assert count_lines(lambda: index.touch([], [MANY[0]])) < 30
     assert index.index(("service", "7")) == index.newest
     assert count_lines(lambda: index.index(("service", "7"))) < 10
+
+
+@pytest.mark.parametrize("size", [10, 40])
+async def test_one_change_raises_no_other_index_however_large_the_catalog(monkeypatch, size):
+    monkeypatch.setattr("shoal.node.services.topic_index.TOPICS_MAX", 16)
+    view = MemoryNode(size)
+    topics = view.node.catalog.topics
+    for number in range(2, size + 1):
+        view.add_remote(f"n{number}", remote_service(f"s{number}"))
+    others = [("service", f"s{number}") for number in range(3, size + 1)]
+    before = list(map(topics.index, others))
+    view.add_remote("n2", remote_service("new"))
+    assert list(map(topics.index, others)) == before
+
+    for number in range(4 * size):
+        view.add_remote("n2", remote_service(f"job{number}"))
+        view.remove_remote("n2", service_id=f"job{number}")
+    assert len(topics._changed) <= 16 + 5 * (size + 1), "the topics of removed services are still evicted"
