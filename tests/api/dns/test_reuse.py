@@ -114,3 +114,10 @@ async def test_a_target_follows_the_owner_of_its_name(monkeypatch):
     assert await client.lookup("web.service.consul", "SRV") == ["1 1 80 Host.node.dc1.consul."]
     client.node.change_member(3, name="host")
     assert await client.lookup("web.service.consul", "SRV") == ["1 1 80 0a000002.addr.dc1.consul."]
+
+
+async def test_a_target_is_in_the_domain_of_the_question(monkeypatch):
+    monkeypatch.setattr(endpoints, "NODES_MIN", 0)
+    client = with_nodes(1, dns_domains=["consul", "corp.test"])
+    for domain in ("consul", "corp.test"):
+        assert await client.lookup(f"web.service.{domain}", "SRV") == [f"1 1 80 n2.node.dc1.{domain}."]

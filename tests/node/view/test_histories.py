@@ -121,3 +121,25 @@ async def test_newcomer_shares_the_doubt_of_an_isolated_seed(cluster):
         await trio.sleep(15)
         assert await rcode(n1, n3) == await rcode(n4, n3) == "SERVFAIL"
         await n1.restart()
+
+
+@simulated(nodes=3)
+async def test_unsure_peer_keeps_a_missing_member_listed_after_its_own_failure(cluster):
+    """Only the wiped seed can tell that the new cluster has never heard of n3, so the newcomer seems a witness."""
+    seed, survivor, _ = cluster.machines
+    await trio.sleep(10)
+    for machine in cluster.machines:
+        await machine.lose()
+    await trio.sleep(60)
+    seed.wipe()
+    await seed.start([seed])
+    await trio.sleep(10)
+    await cluster.add()
+    await trio.sleep(10)
+    await survivor.start([seed])
+    await trio.sleep(70)
+    assert survivor.statuses().get("n3") == "failed"
+
+    await seed.lose()
+    await trio.sleep(70)
+    assert survivor.statuses().get("n3") == "failed"
