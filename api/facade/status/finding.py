@@ -78,7 +78,7 @@ ADVICE: Final[dict[str, str]] = {
         "See `shoal explain {member}`. Check its agent, host and network, or run `shoal force-leave {member}`."
     ),
     Kind.MEMBER_FLAPPING: "See `shoal history {member}`, and check for a crash loop, overload or an unstable link.",
-    Kind.MEMBER_UNRESPONSIVE: "Try again in a few seconds. If it persists, see `shoal explain {member}`.",
+    Kind.MEMBER_UNRESPONSIVE: "Try again later. If it persists, see `shoal explain {member}`.",
     Kind.ADDRESS_UNREACHABLE: "Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.",
     Kind.ADDRESS_CONFLICT: "Set `--advertise` on each node to an address at which the others reach it, and restart it.",
     Kind.UDP_BLOCKED: "Allow UDP on the gossip port in both directions.",
