@@ -187,12 +187,12 @@ async def look_up(host: str | bytes | None, port: int, limiter: trio.CapacityLim
     try:
         ask = partial(socket.getaddrinfo, host, port, **options)
         return await require_thread(ask, limiter, abandon_on_cancel=True)
-    except socket.gaierror:
-        require_descriptor()
-        raise
     except NoThread:
         if host is None or os.fsdecode(host).lower().removesuffix(".") != "localhost":
             raise
+    except OSError:
+        require_descriptor()
+        raise
     # RFC 6761 reserves the name for the loopback addresses. Without a name, the resolver returns those at once.
     return socket.getaddrinfo(None, port, **options)
 

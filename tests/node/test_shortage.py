@@ -220,6 +220,20 @@ async def test_check_without_descriptors_says_so(listener, fields):
     assert NO_DESCRIPTORS in result.reason
 
 
+async def test_lookup_that_fails_with_a_misleading_errno_says_so():
+    """The C library reports EBUSY if it cannot open the files of its name services."""
+    real = socket.getaddrinfo
+
+    def getaddrinfo(host, port, family=0, type=0, proto=0, flags=0):
+        if flags & socket.AI_NUMERICHOST:
+            return real(host, port, family, type, proto, flags)
+        raise OSError(errno.EBUSY, "Device or resource busy")
+
+    with patch.object(socket, "getaddrinfo", getaddrinfo), no_descriptors():
+        result = await runner.perform(definition(tcp="localhost:1"))
+    assert NO_DESCRIPTORS in result.reason
+
+
 async def test_check_whose_code_cannot_be_loaded_says_so():
     with patch.object(runner, "import_module", side_effect=OSError(errno.EMFILE, "Too many open files")):
         assert NO_DESCRIPTORS in (await runner.perform(definition(tcp="127.0.0.1:1"))).reason
