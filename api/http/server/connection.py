@@ -97,6 +97,10 @@ class Connection:
         """Close at once, which ends `run`."""
         self.transport.abort()
 
+    def has_unread_input(self) -> bool:
+        """Return whether the client has sent bytes that are still in the socket."""
+        return self.transport.has_unread_input()
+
     def end_when_idle(self) -> None:
         """Close now if idle, otherwise after the current or first request."""
         self.is_ending = True

@@ -9,7 +9,6 @@ token, it takes the slot of the oldest connection that has not, so callers witho
 import resource
 from collections import OrderedDict
 from contextlib import suppress
-from itertools import islice
 from math import inf
 from typing import Final, Protocol
 
@@ -24,6 +23,8 @@ WAITING_CONNECTIONS_MAX: Final = 2_560
 OTHER_FILES: Final = 864
 """File descriptors needed for everything else: the other listener, streams between members, checks and the store."""
 RESERVED_MAX: Final = 16
+SPARED_MAX: Final = 32
+"""New connections that one eviction may pass over, because their request has arrived. Each costs a system call."""
 
 FIRST_HEAD_S: Final = 3.0
 """A new connection must send its first request within this time."""
@@ -57,6 +58,9 @@ class Closable(Protocol):
 
     def abort(self) -> None:
         """Close at once."""
+
+    def has_unread_input(self) -> bool:
+        """Return whether the client has sent bytes that are still in the socket."""
 
     def end_when_idle(self) -> None:
         """Close now if idle, otherwise after the current request."""
@@ -97,21 +101,6 @@ class ConnectionLimit:
         self.mark_new(connection)
         return connection in self._reserved
 
-    async def wait_for_first_reads(self, count: int) -> None:
-        """Call this before accepting up to `count` connections, so that they evict none whose request is still unread.
-
-        On a busy node, reads wait for the scheduler. If accepting did not, a flood of connections could replace all
-        the others before any of them was read. This is a checkpoint only if a new connection is about to be evicted.
-        """
-        free_count = self._limit - (len(self.connections) - len(self._reserved))
-        if free_count >= count or not self._new:
-            return
-        oldest_new = next(iter(self._new.values()))
-        next_idle = islice(self._idle.values(), count)
-        evicted_sooner_count = sum(since < oldest_new for since in next_idle)
-        if free_count + evicted_sooner_count < count:
-            await wait_for_backlog()
-
     def is_reserved(self, connection: Closable) -> bool:
         """Return whether a connection may serve only health probes."""
         return connection in self._reserved
@@ -134,7 +123,7 @@ class ConnectionLimit:
 
     def evict(self) -> bool:
         """Close the connection idle longest, or else the one stalled longest. Return whether there was one."""
-        found = [item for queue in (self._new, self._idle) if (item := self._oldest(queue))]
+        found = [item for item in (self._oldest_silent(), self._oldest(self._idle)) if item]
         if not found:
             return self.evict_stalled()
         self._close(min(found, key=lambda item: item[1])[0])
@@ -147,6 +136,18 @@ class ConnectionLimit:
             return False
         self._close(sending[0])
         return True
+
+    def _oldest_silent(self) -> tuple[Closable, float] | None:
+        """Return the oldest new connection that is waiting for its client, rather than for this node.
+
+        On a busy node, reads wait for the scheduler, but accepting does not. A flood of connections could otherwise
+        replace a health probe before its request is read.
+        """
+        unreserved = (item for item in self._new.items() if item[0] not in self._reserved)
+        for spared_count, (connection, since) in enumerate(unreserved):
+            if spared_count == SPARED_MAX or not connection.has_unread_input():
+                return connection, since
+        return None
 
     def _oldest(self, queue: _Queue) -> tuple[Closable, float] | None:
         """Skip reserved connections, because closing one frees no capacity."""

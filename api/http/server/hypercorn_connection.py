@@ -115,6 +115,10 @@ class HypercornConnection:
         self._relaying.cancel()
         self._transport.abort()
 
+    def has_unread_input(self) -> bool:
+        """Return whether the client has sent bytes that are still in the socket."""
+        return self._transport.has_unread_input()
+
     def end_when_idle(self) -> None:
         """Close once the requests in progress have been answered."""
         self._ending.set()

@@ -84,8 +84,6 @@ class _Server:
         """Accept connections on one of an endpoint's sockets until canceled, and serve them in `nursery`."""
         while True:
             await trio.lowlevel.wait_readable(listener)
-            # The connections of the previous batch may not have been added to the limit yet.
-            await self.limit.wait_for_first_reads(2 * ACCEPTED_AT_ONCE_MAX)
             try:
                 for _ in range(ACCEPTED_AT_ONCE_MAX):
                     self._start(endpoint, nursery, listener.accept()[0])

@@ -39,13 +39,16 @@ class Disconnected(Exception):
 
 
 class Transport(Protocol):
-    """A byte stream. Every method except `abort` raises `Disconnected` once it is closed."""
+    """A byte stream. Every method that reads or writes raises `Disconnected` once it is closed."""
 
     async def handshake(self) -> None:
         """Complete the TLS handshake, if there is one."""
 
     async def receive(self) -> bytes:
         """Return up to `RECEIVE_SIZE_MAX` bytes; empty at the end of input."""
+
+    def has_unread_input(self) -> bool:
+        """Return whether bytes are waiting in the socket."""
 
     def send_now(self, data: bytes) -> int:
         """Send as much as possible without waiting, and return the number of bytes sent."""
@@ -58,6 +61,13 @@ class Transport(Protocol):
 
     def abort(self) -> None:
         """Close at once, which wakes waiting tasks."""
+
+
+def _has_input(connection: socket) -> bool:
+    try:
+        return bool(connection.recv(1, MSG_PEEK))
+    except (OSError, ValueError):  # nothing has arrived, or the connection is closed
+        return False
 
 
 class PlainTransport:
@@ -90,6 +100,10 @@ class PlainTransport:
                 continue
             except (OSError, ValueError, trio.ClosedResourceError, trio.BusyResourceError) as error:
                 raise Disconnected from error
+
+    def has_unread_input(self) -> bool:
+        """Return whether bytes are waiting in the socket."""
+        return _has_input(self._socket)
 
     def send_now(self, data: bytes) -> int:
         """Send what the system's buffer accepts."""
@@ -139,6 +153,7 @@ class TlsTransport:
 
     def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
         connection.setblocking(False)
+        self._raw_socket = connection
         self._socket = trio.socket.from_stdlib_socket(connection)
         below = _CiphertextStream(trio.SocketStream(self._socket))
         self._stream = trio.SSLStream(below, context, server_side=True, https_compatible=True)
@@ -173,6 +188,10 @@ class TlsTransport:
             return await self._plaintext.receive_some(RECEIVE_SIZE_MAX)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError) as error:
             raise Disconnected from error
+
+    def has_unread_input(self) -> bool:
+        """Return whether encrypted bytes are waiting in the socket."""
+        return _has_input(self._raw_socket)
 
     def send_now(self, data: bytes) -> int:
         """Send nothing: TLS cannot send without waiting."""
@@ -240,6 +259,10 @@ class DetectingTransport:
                 await trio.lowlevel.wait_readable(self._socket)
         except (OSError, ValueError, trio.ClosedResourceError) as error:
             raise Disconnected from error
+
+    def has_unread_input(self) -> bool:
+        """Return whether bytes are waiting in the socket."""
+        return self._chosen.has_unread_input()
 
     def send_now(self, data: bytes) -> int:
         """Send what the chosen transport can send without waiting."""

@@ -8,7 +8,14 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.api.http.server.connection_limit import FIRST_HEAD_S, KEEP_ALIVE_S, RESERVED_MAX, STALLED_S, ConnectionLimit
+from shoal.api.http.server.connection_limit import (
+    FIRST_HEAD_S,
+    KEEP_ALIVE_S,
+    RESERVED_MAX,
+    SPARED_MAX,
+    STALLED_S,
+    ConnectionLimit,
+)
 from shoal.node.runtime.scheduler import yield_if_busy
 
 
@@ -17,6 +24,11 @@ class FakeConnection:
     """A connection that records when it was closed."""
 
     aborted_at: list[float] = field(default_factory=list)
+    has_sent: bool = False
+
+    def has_unread_input(self) -> bool:
+        """Return whether the test has let its client send a request."""
+        return self.has_sent
 
     def abort(self) -> None:
         """Record the time."""
@@ -51,6 +63,16 @@ async def test_first_request_has_a_short_timeout(autojump_clock: trio.testing.Mo
     assert [round(at - began, 3) for at in silent.aborted_at] == [FIRST_HEAD_S]
     assert [round(at - began, 3) for at in answered.aborted_at] == [1 + KEEP_ALIVE_S]
     assert busy.aborted_at == []
+
+
+@pytest.mark.parametrize(("sent_count", "evicted"), [(0, 0), (3, 3), (SPARED_MAX + 5, SPARED_MAX)])
+async def test_eviction_passes_over_some_connections_whose_request_has_arrived(sent_count: int, evicted: int) -> None:
+    limit = ConnectionLimit(2 * SPARED_MAX)
+    connections = enter_many(limit, 2 * SPARED_MAX)
+    for connection in connections[:sent_count]:
+        connection.has_sent = True
+    enter_many(limit, 1)
+    assert [index for index, one in enumerate(connections) if one.aborted_at] == [evicted]
 
 
 async def test_sweeper_sleeps_while_nothing_is_due(autojump_clock: trio.testing.MockClock) -> None:

@@ -205,7 +205,7 @@ async def test_silent_connections_do_not_block_other_clients() -> None:
 @pytest.mark.slow
 @both_servers
 async def test_a_request_is_read_before_later_connections_evict_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On an overloaded node, the first read waits for its turn, and so must the connections that would displace it."""
+    """On an overloaded node, the first read waits for its turn, while connections are still being accepted."""
     monkeypatch.setattr(scheduler, "BUDGET_S", -1.0)  # one waiting task runs per loop iteration
     async with serving(make_app(MemoryNode()), connections_max=50) as address:
         with ExitStack() as stack:
