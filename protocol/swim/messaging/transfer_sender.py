@@ -4,8 +4,9 @@ Transfers to one process in one lane form a *channel*, and are numbered consecut
 unacknowledged fragments, which grows with each ack and halves on a timeout. A fragment is presumed lost when one sent
 clearly later is acknowledged (as in TCP's RACK), or when the channel makes no progress for a retransmission timeout.
 
-Channels take turns, one datagram each, under one rate limit. A backlog for one member therefore does not delay another,
-and a query to 1,000 members is spread over a quarter of a second, or longer if this node cannot keep up.
+Lanes take turns, and so do the channels of a lane, one datagram each, under one rate limit. A backlog for one member
+therefore does not delay another, and a query to thousands of members does not delay a message or a response. A query to
+1,000 members is spread over a quarter of a second, or longer if this node cannot keep up.
 """
 
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from math import ceil, inf
 
 import msgspec
 
+from shoal.protocol.bounded import discard_from
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Send
@@ -111,6 +113,35 @@ class _Channel(msgspec.Struct, eq=False):
     """No transfer's deadline is earlier than this."""
 
 
+class _ReadyChannels:
+    """The channels that may have something to send, in round-robin order by lane and within each lane."""
+
+    def __init__(self) -> None:
+        self._lanes: dict[Lane, dict[_Channel, None]] = {}
+        """No lane is empty."""
+
+    def __bool__(self) -> bool:
+        return bool(self._lanes)
+
+    def __len__(self) -> int:
+        return sum(map(len, self._lanes.values()))
+
+    def add(self, channel: _Channel) -> None:
+        self._lanes.setdefault(channel.lane, {})[channel] = None
+
+    def discard(self, channel: _Channel) -> None:
+        if channel in self._lanes.get(channel.lane, ()):
+            discard_from(self._lanes, channel.lane, channel)
+
+    def pop(self) -> _Channel:
+        """Remove and return the channel whose turn it is."""
+        lane = next(iter(self._lanes))
+        channels = self._lanes[lane] = self._lanes.pop(lane)
+        channel = next(iter(channels))
+        self.discard(channel)
+        return channel
+
+
 def unreachable(context: Context, id: MemberId, start: int | None = None) -> DeliveryError | None:
     """Return why a member, or its process with the given start ID, cannot receive a transfer. None if it can."""
     if id == context.own_id:
@@ -135,8 +166,7 @@ class TransferSender:
         self._local = local
         self._channels: dict[tuple[MemberId, int], _Channel] = {}
         self._by_id: dict[int, _Channel] = {}
-        self._ready: dict[_Channel, None] = {}
-        """The channels that may have something to send, in round-robin order."""
+        self._ready = _ReadyChannels()
         self._created = 0
         """Transfers so far. A new channel counts from here, so it never reuses the numbers of an earlier one."""
         self._allowance = 0
@@ -189,10 +219,10 @@ class TransferSender:
         self.queued_size -= len(transfer.body)
         channel.flights = [flight for flight in channel.flights if flight.transfer is not transfer]
         if channel.transfers:
-            self._ready[channel] = None
+            self._ready.add(channel)
         else:
             del self._channels[channel.to, channel.lane], self._by_id[channel.id]
-            self._ready.pop(channel, None)
+            self._ready.discard(channel)
             self._context.timers.disarm(Timer.TRANSFER, channel.id)
         return True
 
@@ -210,7 +240,7 @@ class TransferSender:
 
     def _schedule(self, channel: _Channel) -> None:
         if channel.transfers:
-            self._ready[channel] = None
+            self._ready.add(channel)
             self._context.timers.arm(min(channel.retry_at, channel.expires_at), Timer.TRANSFER, channel.id)
 
     # --- sending --------------------------------------------------------------------------------
@@ -220,11 +250,10 @@ class TransferSender:
         if now >= self._refill_at:
             self._refill(now)
         while self._ready and self._allowance:
-            channel = next(iter(self._ready))
-            del self._ready[channel]
+            channel = self._ready.pop()
             if self._check_peer(now, channel) and self._send_next(now, channel):
                 self._allowance -= 1
-                self._ready[channel] = None
+                self._ready.add(channel)
         # If the refill is overdue, its timer is armed already. A deadline in the past would look like a stall.
         if self._ready and self._refill_at > now:
             self._context.timers.arm(self._refill_at, Timer.TRANSFER_PACE)

@@ -27,7 +27,7 @@ from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import CAPABILITIES, decode_statement
 from shoal.protocol.wire.transfer import Fragment, FragmentAck, Lane
-from tests.protocol.swim.bench import ME, only, profile_of, started
+from tests.protocol.swim.bench import ME, advance, only, profile_of, started
 from tests.protocol.wire.sample import author
 
 A, B, C, D = IDS = [author(number).id for number in range(1, 5)]
@@ -342,6 +342,18 @@ def test_reading_a_batch_of_acks_does_not_send_more_of_a_large_query(size):
     for index, who in enumerate(members[:2], 1):
         assert not only(Send, engine.handle_packet(index * transfer_sender.PACE_S, who.id, Packet((ack,))))
     assert len(only(Send, engine.handle_timer(2 * transfer_sender.PACE_S))) >= transfer_sender.PACE_DATAGRAMS
+
+
+@pytest.mark.parametrize("size", [150, 250])
+def test_message_does_not_wait_for_a_large_query(size):
+    members = [author(number) for number in range(2, size + 2)]
+    engine = started(ME, None, *(who.record(capabilities=CAPABILITIES) for who in members))
+    engine.handle_backlog(0.0)
+    engine.start_query(0.0, [who.id for who in members], "load", b"", 30.0)
+    engine.send_message(0.0, members[0].id, b"hello", 30.0)
+    sends = only(Send, advance(engine, transfer_sender.PACE_S))
+    lanes = [message.lane for send in sends for message in send.packet.messages if isinstance(message, Fragment)]
+    assert Lane.MESSAGE in lanes
 
 
 def test_stall_during_a_large_query_postpones_the_timers_once():
