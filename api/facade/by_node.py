@@ -38,7 +38,9 @@ def read_by_node(
     *,
     with_checks: bool = True,
 ) -> Steps[list[NodePart[T]]]:
-    """Return a part for each node that offers a service, in name order. Failover is left to the caller.
+    """Return a part for each node that a lookup covers and that offers its service, in name order.
+
+    Failover is left to the caller.
 
     Args:
         render: Makes the value of a part from those instances of one node that the lookup selects, which may be none.
@@ -46,8 +48,13 @@ def read_by_node(
         with_checks: As for `find`.
     """
     known = {part.id: part for part in previous}
+    # Parts for the nodes of other datacenters would be empty, but each datacenter's result would keep all of them.
+    only_datacenter = "" if lookup.fails_over else lookup.datacenter
     parts = []
     for id, version in catalog.node_versions(lookup.service):
+        yield
+        if only_datacenter and not catalog.is_in(id, only_datacenter):
+            continue
         part = known.get(id)
         if part is None or part.version != version:
             offer = catalog.offer(lookup.service, id)
@@ -55,5 +62,4 @@ def read_by_node(
             instances = yield from filter_offers(catalog, lookup, offers, with_checks=with_checks)
             part = NodePart(id, version, (yield from render(instances)))
         parts.append(part)
-        yield
     return parts

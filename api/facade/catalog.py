@@ -307,6 +307,11 @@ class CatalogView:
             # The output of a local check changes without a new index.
             yield id, (index, self._node.services.result_count) if id == own_id else index
 
+    def is_in(self, id: MemberId, datacenter: str) -> bool:
+        """Return whether a listed node is in a datacenter, whose name is in lowercase."""
+        facts = self._catalog.listings.nodes.get(id)
+        return facts is not None and facts.datacenter == datacenter
+
     def _view_of(self, id: MemberId) -> CatalogNode | None:
         external = self._catalog.external_node(id)
         if external is not None:

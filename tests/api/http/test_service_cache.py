@@ -76,6 +76,19 @@ async def test_a_poll_reads_only_what_has_changed(monkeypatch, count, paths):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("count", [2, 8])
+async def test_a_poll_of_each_datacenter_reads_and_keeps_each_node_once(monkeypatch, count):
+    cluster = Cluster(monkeypatch, 0)
+    for number in range(10, 10 + count):
+        cluster.view.add_member(number, datacenter=f"Site{number}")
+        cluster.view.add_remote(f"n{number}", remote_service("web"))
+    paths = [f"{HEALTH}dc=site{number}" for number in range(10, 10 + count)]
+    assert await cluster.poll(*paths, names=["web"]) == count
+    cluster.view.change_member(10, datacenter="Site11")
+    assert await cluster.poll(paths[1], names=["web"]) == 1
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [CATALOG, HEALTH, NOMAD])
 async def test_other_requests_do_not_displace_a_plain_poll(monkeypatch, path):
     cluster = Cluster(monkeypatch, 5)
