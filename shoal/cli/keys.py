@@ -240,4 +240,5 @@ def _change_key(session: Session, step: str, key_id: str, operator_key: Path | N
         raise Failure(f"unknown key {escape(key_id)}; see `shoal keys list`")
     statement = OperatorSignature(session.client, operator_key).key_change(KeyStep[step.upper()], parse_key_id(key_id))
     params = {"force": "true"} if force else {}
-    return session.client.request("POST", KEYS_PATH, params, {"statement": statement}, answer=KeyChangeAnswer)
+    body = {"statement": statement}
+    return session.client.request("POST", KEYS_PATH, params, body, answer=KeyChangeAnswer, timeout=ROTATE_TIMEOUT_S)
