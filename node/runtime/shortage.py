@@ -27,7 +27,7 @@ class NoThread(OSError):
 
 
 def require_descriptor() -> None:
-    """Raise OSError if no file descriptor is free. The C library's lookups report that as an unknown name, or as EBUSY."""
+    """Raise OSError if no file descriptor is free. The C library's lookups report an unknown name, or EBUSY."""
     try:
         os.close(os.open(os.devnull, os.O_RDONLY))
     except OSError as error:
