@@ -11,7 +11,7 @@ from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import PathParam, operator_option
 from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
-from shoal.client.http import ROTATE_TIMEOUT_S
+from shoal.client.http import KEY_CHANGE_TIMEOUT_S, ROTATE_TIMEOUT_S
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
 
@@ -241,4 +241,4 @@ def _change_key(session: Session, step: str, key_id: str, operator_key: Path | N
     statement = OperatorSignature(session.client, operator_key).key_change(KeyStep[step.upper()], parse_key_id(key_id))
     params = {"force": "true"} if force else {}
     body = {"statement": statement}
-    return session.client.request("POST", KEYS_PATH, params, body, answer=KeyChangeAnswer, timeout=ROTATE_TIMEOUT_S)
+    return session.client.request("POST", KEYS_PATH, params, body, answer=KeyChangeAnswer, timeout=KEY_CHANGE_TIMEOUT_S)

@@ -49,7 +49,9 @@ from shoal.node.config.secret_text import guard_path
 JOIN_TIMEOUT_S = 30.0
 """A join may need a handshake with each of the given addresses."""
 ROTATE_TIMEOUT_S = 180.0
-"""A key change waits for all members to confirm it. On a slow disk, a rotation's three steps take over a minute."""
+"""A rotation waits for all members to confirm the new key. On a slow disk, its three steps alone take over a minute."""
+KEY_CHANGE_TIMEOUT_S = 45.0
+"""If a member is silent, the largest cluster takes half a minute to report that it has not confirmed a key."""
 WAIT_S = 60.0
 """The default duration of a blocking query."""
 SEND_TIMEOUT_S = 10.0
@@ -593,13 +595,13 @@ class Client(HttpClient):
         """Switch the cluster to a key. Unless `force` is true, every live member must have confirmed it."""
         path = f"/v1/cluster/keys/{segment(key_id)}/use"
         params = {"force": "true"} if force else {}
-        return self.request("POST", path, params, answer=answers.KeyAnswer, timeout_s=ROTATE_TIMEOUT_S)
+        return self.request("POST", path, params, answer=answers.KeyAnswer, timeout_s=KEY_CHANGE_TIMEOUT_S)
 
     def retire_key(self, key_id: str, *, force: bool = False) -> answers.RetiredKeyAnswer:
         """Remove a key everywhere. Unless `force` is true, every live member must have confirmed the active key."""
         path = f"/v1/cluster/keys/{segment(key_id)}/retire"
         params = {"force": "true"} if force else {}
-        return self.request("POST", path, params, answer=answers.RetiredKeyAnswer, timeout_s=ROTATE_TIMEOUT_S)
+        return self.request("POST", path, params, answer=answers.RetiredKeyAnswer, timeout_s=KEY_CHANGE_TIMEOUT_S)
 
     def rotate(self) -> answers.RotationAnswer:
         """Replace the cluster key in one step. Revoked nodes do not receive the new key."""

@@ -85,6 +85,7 @@ def test_unresponsive_server_times_out(
     for name in ("REQUEST_TIMEOUT_S", "EVENTS_SILENCE_MAX_S"):
         monkeypatch.setattr(exchange, name, 0.05)
     monkeypatch.setattr("shoal.cli.membership.JOIN_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("shoal.client.http.KEY_CHANGE_TIMEOUT_S", 0.05)
 
     result = run(*arguments, "--http", silent_server)
 
