@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from shoal.api.answers.security import KeyAnswer, RotationAnswer
 from shoal.node.cluster.keyring import parse_key_id
+from shoal.node.cluster.revoker import NotActive
 from shoal.node.node import Node
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.rekey.rounds import rounds_s
@@ -85,10 +86,17 @@ class Keys:
         A cluster with an operator key needs the signed key changes as `statements`.
 
         Raises:
-            NotActive: this node has left or was revoked.
+            NotActive: this node has not joined its cluster, has left or was revoked.
             RotationIncomplete: another member changed the keys in the meantime.
         """
+        # A starting node would find no member to wait for, and retire the old key before anybody has the new one.
+        await self._node.completeness.wait_readable()
         self._node.revoker.check_active()
+        if not self._node.engine.context.peers.knows_cluster:
+            raise NotActive(
+                "this node has not joined its cluster yet, and a rotation would lock it out: "
+                "wait until it has joined, or send the request to a member"
+            )
         done = await self._keys.rotate([self._keys.open_change(raw) for raw in statements])
         await self._record("key-rotate", done.key_id.hex(), "became the cluster key in a rotation")
         return RotationAnswer(

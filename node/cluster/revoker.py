@@ -29,7 +29,7 @@ _log = logging.getLogger("shoal.node")
 
 
 class NotActive(InvalidRequest):
-    """This node has left the cluster, and cannot change it."""
+    """This node has left its cluster or has yet to join it, and cannot change it."""
 
 
 class NotKept(InvalidRequest):
