@@ -60,7 +60,7 @@ def test_reference_describes_the_connection_options_once() -> None:
     assert page.count("--client-key FILE") == 1
     assert "--client-key FILE" in sections["Connection options"]
     assert "(#connection-options)" in sections["shoal members"]
-    assert "(#shoal-agent)" in sections["shoal config check"]
+    assert "(settings.md)" in sections["shoal config check"]
 
     # This command connects to no agent, and gives --data-dir a meaning of its own.
     assert "--data-dir DIR" in sections["shoal restore"]
