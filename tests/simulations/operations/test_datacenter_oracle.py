@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.failover import Failover
 from shoal.api.facade.lookup import Lookup
 from shoal.api.facade.status import services
@@ -14,6 +15,7 @@ OUTAGE = "lan 2 dc2=n2; register n1 n2; wait 2; fail-check n1; wait 22; pass-che
 
 
 def dns_lists_every_datacenter(patch):
+    patch(CatalogView, "is_in", lambda *_: True)
     patch(Lookup, "covers", lambda *_: True)
 
 
