@@ -151,10 +151,11 @@ class Datacenters:
         """Return whether a node with a partial view has no reason to doubt its own datacenter."""
         remote = {member.id for member in node.others if member.datacenter != node.member.datacenter}
         # A node that is still starting or joining, or whose catalog is full, cannot tell what it lacks.
-        # It serves its own services early, but a member that it has yet to hear from may hold its external nodes.
+        # It serves its own services early, but a member whose catalog it has yet to get may hold its external nodes.
+        # A ping shows that a member is alive, and brings none of its catalog.
         is_starting = self._truth.now < node.member.started_at + bounds.RESTARTED_NODE_S
-        has_heard_all = view.missing.keys() <= {member.id for member in node.run.was_live}
-        has_joined = node.has_had_peer and view.serves(node.member.service) and (has_heard_all or not is_starting)
+        has_had_all = view.missing.keys() <= {member.id for member in node.run.served_process}
+        has_joined = node.has_had_peer and view.serves(node.member.service) and (has_had_all or not is_starting)
         may_be_full = self._truth.now <= node.run.full_at + self._truth.seconds(bounds.RECOVERY)
         return has_joined and not may_be_full and bool(view.missing) and view.missing.keys() <= remote
 

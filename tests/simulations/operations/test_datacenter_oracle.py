@@ -72,3 +72,10 @@ def test_planted_defect_is_caught(monkeypatch, plant, history, rule):
     plant(monkeypatch.setattr)
     result = HistoryTrial.of(1, History.parse(history), until_rule=rule).run()
     assert rule in {violation.checker for violation in result.violations}
+
+
+@pytest.mark.slow
+def test_site_that_loses_its_uplink_before_the_first_sync_may_doubt_itself_briefly():
+    """n1 has had a ping from n2, but lacks the external nodes of dc1 that n2 may have accepted meanwhile."""
+    history = History.parse("wan 2 dc2=n2; reboot n1 n2; cut n1 n2; wait 45")
+    assert not HistoryTrial.of(1, history).run().violations
