@@ -73,11 +73,18 @@ class Maintenance:
         return member.is_in_maintenance and not member.has_process and is_in_time and not has_namesake
 
 
-def has_missed_maintenance(node: Observer, view: View) -> bool:
-    """Return whether a node lists a member as failed, and may not know that it is in maintenance."""
+def may_report_failure(node: Observer, view: View) -> bool:
+    """Return whether a node lists a member as failed whose maintenance may excuse that, but need not.
+
+    The node may have missed the start of the maintenance. Or the maintenance ended so shortly before the failure that
+    the node may or may not know.
+    """
     failed = {id for id, listed in view.members.items() if listed.status == "failed"}
-    unseen = (member for member in node.others if member.is_in_maintenance and member not in node.saw_maintenance_at)
-    return any(member.id in failed for member in unseen)
+    for member in node.others:
+        is_surely_excused = member.is_in_maintenance and member in node.saw_maintenance_at
+        if member.id in failed and member.may_seem_in_maintenance and not is_surely_excused:
+            return True
+    return False
 
 
 def _blames(finding: Any, names: set[str], services: set[str]) -> bool:

@@ -51,7 +51,7 @@ from shoal.simulations.histories.isolation_grace import excuse_expired_grace, fi
 from shoal.simulations.histories.lateness import Lateness, is_behind
 from shoal.simulations.histories.ledger import Ledger
 from shoal.simulations.histories.lone_restart import excuse_lone_restart
-from shoal.simulations.histories.maintenance import Maintenance, has_missed_maintenance
+from shoal.simulations.histories.maintenance import Maintenance, may_report_failure
 from shoal.simulations.histories.observer import Observer
 from shoal.simulations.histories.staleness import find_stale, find_stale_instances
 from shoal.simulations.histories.truth import Member
@@ -509,7 +509,7 @@ class Oracle:
         is_nearly_full = node.catalog_use()[0] >= bounds.WARNING_SHARE
         if is_quiet and is_nearly_full and all(one["kind"] != "catalog-full" for one in status["findings"]):
             yield "catalog/unwarned", "status does not warn that the catalog is nearly full"
-        is_well = not problem and not has_missed_maintenance(node, node.view)
+        is_well = not problem and not may_report_failure(node, node.view)
         if is_quiet and is_well and self._has_converged(node, asked_at):
             for finding in status["findings"]:
                 if not (self._is_true_finding(node, finding, asked_at) or self._disks.explains(finding)):

@@ -56,6 +56,11 @@ def test_finding_is_true_if_no_node_can_know_of_the_maintenance():
     assert not run("local 4; split n4; enter-maintenance n4; wait 60").violations
 
 
+@pytest.mark.slow
+def test_finding_is_true_for_a_host_that_ends_just_after_its_maintenance():
+    assert not run("lan 2; enter-maintenance n2; exit-maintenance n2; scale-down n2").violations
+
+
 @pytest.mark.parametrize(
     ("settings", "possible"),
     [
