@@ -16,7 +16,8 @@ members, and at least two. The node *doubts* such a loss for a while, because it
 After that, it *believes* the failures.
 
 An ARRIVING peer leaves the view complete, or every join and reboot would wake all blocking queries in the cluster. It
-becomes AWAITED if its facts are still missing when this node starts a sync, because the tree has had its chance.
+becomes AWAITED if its facts are still missing when this node starts a sync, because the tree has had its chance. It
+also does if it is suspected before then: it may have reached nobody with its facts, and then no sync is due.
 
 The *coverage* of B says whether A's copy of B's facts is CURRENT, and if not, why. An OUTDATED copy lacks changes that
 B made before it signed its record, a REPUBLISHING copy still has values of B's previous process, and a copy with a GAP
@@ -218,6 +219,8 @@ class PeerFeed:
         if member is not None and member.serf_status is Status.ALIVE:
             if state in (GONE, SILENT):
                 return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
+            if state is ARRIVING and member.status is Status.SUSPECT and self._coverage(member).is_behind:
+                return Input.APPEARED
             is_stopping = why_gone(member) is Departure.ANNOUNCED_STOP  # its last changes are in flight
             is_outdated = self._coverage(member) is Coverage.OUTDATED
             return Input.APPEARED if is_outdated and not is_stopping else None

@@ -297,3 +297,15 @@ async def test_contact_does_not_extend_a_long_grace_period(cluster, contact_s):
 
 def test_consul_agrees_with_dns_while_a_neighbor_is_only_suspected():
     assert not HistoryTrial.of(1175033, History.parse("lan 3 dc3=n3; split n2")).run().violations
+
+
+@pytest.mark.parametrize(
+    ("seed", "history"),
+    [
+        (3145316, "lan 4 drill; lose n4; wait 6.1; start n4; split n4"),
+        (2, "lan 4; leave n4; wait 2; start n4; split n4; wait 20"),
+    ],
+    ids=["after a failure", "after a leave"],
+)
+def test_services_are_not_denied_if_a_host_is_cut_off_between_its_record_and_its_facts(seed, history):
+    assert not HistoryTrial.of(seed, History.parse(history)).run().violations
