@@ -155,6 +155,7 @@ async def test_suspects_come_first_but_leave_room_for_the_others(brief, autojump
     cluster = Cluster(24)
     suspects = range(15, 21)
     for number in suspects:
+        cluster.node.peer_feed.handle_synced(identity(number).id)
         cluster.set_status(number, Status.SUSPECT)
         cluster.remote_responders[number] = None
     cluster.fall_behind_after(2)
