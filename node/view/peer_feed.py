@@ -219,7 +219,8 @@ class PeerFeed:
         if member is not None and member.serf_status is Status.ALIVE:
             if state in (GONE, SILENT):
                 return Input.APPEARED if self._has_missed_facts(member) else Input.JOINED
-            if state is ARRIVING and member.status is Status.SUSPECT and self._coverage(member).is_behind:
+            has_gone_quiet_on_arrival = state is ARRIVING and member.status is Status.SUSPECT
+            if has_gone_quiet_on_arrival and self._coverage(member).is_behind:  # its facts may have reached nobody
                 return Input.APPEARED
             is_stopping = why_gone(member) is Departure.ANNOUNCED_STOP  # its last changes are in flight
             is_outdated = self._coverage(member) is Coverage.OUTDATED
