@@ -59,6 +59,14 @@ def test_a_gap_that_a_dead_root_left_is_filled_by_the_owner(size, position):
     simulate(script, size)
 
 
+@pytest.mark.parametrize(
+    ("seed", "change"), [(4, "fail-check r4"), (11, "fail-check r4"), (3_145_405, "enter-maintenance n1")]
+)
+def test_the_last_change_that_a_dead_root_lost_is_repaired_by_a_sync(seed, change):
+    history = History.parse(f"lan 9; register r4; wait 12; cut r1 r2; {change}; wait 0.17; lose r1; wait 25")
+    assert not HistoryTrial.of(seed, history).run().violations
+
+
 @pytest.mark.parametrize("tag_count", [0, 9])
 @pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
 def test_a_replaced_instance_never_leaves_an_empty_list(seed, tag_count):
