@@ -17,8 +17,6 @@ from shoal.simulations.machine import ROOT, Machine
 from tests.support.generated import REGENERATE
 
 PING = "a ping, answered by a sealed ack"
-AWAITING_A_REPORT = {("propagation20", "memory")}
-"""The part and key of each reading that is newer than the saved results. Empty this after the next report."""
 
 
 @pytest.fixture
@@ -214,7 +212,7 @@ def test_overlapping_ranges_are_level():
 def test_every_row_of_the_summary_is_measured(other):
     table = render_summary(read_results(ROOT), other)
     missing = {(row.part, row.key) for row in SUMMARIES[other] if f"| {row.title} |" not in table}
-    assert missing <= AWAITING_A_REPORT
+    assert not missing
 
 
 def test_damaged_results_are_reported_and_left_alone(checkout, capsys):
