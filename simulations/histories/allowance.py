@@ -8,7 +8,7 @@
     a cut link    adds one hop. It is no longer a fault once the owner's recent changes have had to go around it.
 
 Only a sync can deliver a change if the link between the two drops large datagrams, or if the change is *stranded*: a
-relay has died before it could repair a loss, and no later change of the owner has shown the gap.
+relay has gone silent before it could repair a loss, and no later change of the owner has shown the gap.
 
 A fault still counts for `bounds.SPREAD` probe intervals after its end.
 """
@@ -47,7 +47,7 @@ class Allowances:
         sync_s = self._truth.seconds(bounds.RECOVERY) if self._truth.has_tcp(owner, node) else inf
         if _is_narrow(periods, owner, node):
             return Allowance(sync_s, "mtu")
-        if self._may_be_lost(owner, changed_at) and self._may_be_lost(owner, owner.changed_at):
+        if self._find_lost_relays(owner, changed_at) & self._find_lost_relays(owner, owner.changed_at):
             return Allowance(sync_s, "stranded")
 
         unsettled = frozenset[Member]().union(*(one.unsettled for one in periods))
@@ -70,19 +70,19 @@ class Allowances:
     def impairment_s(self, owner: Member, node: Member, changed_at: float) -> float:
         """Return what slow links and heavy loss add to `bounds.DELIVERY`. It is infinite if a sync is needed."""
         periods = self._conditions.since(owner, changed_at - self._memory_s)
-        if _is_narrow(periods, owner, node) or self._may_be_lost(owner, owner.changed_at):
+        if _is_narrow(periods, owner, node) or self._find_lost_relays(owner, owner.changed_at):
             return inf
         slow_s = max(one.unavoidable_delay_s(owner, node) for one in periods)
         loss = max(one.loss for one in periods)
         retries_s = self._retries_s(loss) if loss > bounds.ORDINARY_LOSS else 0.0
         return _count_trips(owner) * slow_s + retries_s
 
-    def _may_be_lost(self, owner: Member, changed_at: float) -> bool:
-        """Return whether a member with a faulty link ended too soon after a change to find a detour for it."""
+    def _find_lost_relays(self, owner: Member, changed_at: float) -> set[Member]:
+        """Return the members with a faulty link that went silent too soon after a change to find a detour for it."""
         before = self._conditions.since(owner, changed_at)[-1]
         after = self._conditions.since(owner, changed_at + self._failover_s)[-1]
-        ended = before.members - after.members
-        return any(before.loss or any(member in pair for pair in before.cut) for member in ended)
+        silent = before.members - after.members if owner in after.members else ()
+        return {member for member in silent if before.loss or any(member in pair for pair in before.cut)}
 
     def _has_met_cut(self, owner: Member, changed_at: float) -> bool:
         """Return whether a recent change of the owner has had the time to find the cut links."""

@@ -158,6 +158,25 @@ def test_other_changes_before_a_death_are_not_left_to_a_sync(world, cut, delay_s
     assert world.allowances.impairment_s(world.owner, world.node, world.owner.changed_at) == 0
 
 
+def test_owner_that_stalls_strands_nothing(world):
+    world.links.loss = 0.1
+    world.owner.changed_at = world.truth.now
+    world.wait(0.1)
+    world.owner.state = State.PAUSED
+    world.wait(2)
+    assert world.allowances.impairment_s(world.owner, world.node, world.owner.changed_at) == 0
+
+
+def test_change_is_not_stranded_by_the_loss_of_a_much_later_one(world):
+    world.links.loss = 0.1
+    changed_at = lose_relay_after_a_change(world, 0.17)
+    world.owner.changed_at = world.truth.now
+    world.wait(0.17)
+    world.other.state = State.OFF
+    world.wait(2)
+    assert world.allowances.of(world.owner, world.node, changed_at).circumstance == "relay-and-loss"
+
+
 def test_more_loss_allows_more_retries(world):
     found = []
     for world.links.loss in (0.02, 0.1, 0.15):
