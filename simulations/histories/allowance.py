@@ -47,7 +47,7 @@ class Allowances:
         sync_s = self._truth.seconds(bounds.RECOVERY) if self._truth.has_tcp(owner, node) else inf
         if _is_narrow(periods, owner, node):
             return Allowance(sync_s, "mtu")
-        if self._find_lost_relays(owner, changed_at) & self._find_lost_relays(owner, owner.changed_at):
+        if self._is_stranded(owner, changed_at):
             return Allowance(sync_s, "stranded")
 
         unsettled = frozenset[Member]().union(*(one.unsettled for one in periods))
@@ -70,18 +70,24 @@ class Allowances:
     def impairment_s(self, owner: Member, node: Member, changed_at: float) -> float:
         """Return what slow links and heavy loss add to `bounds.DELIVERY`. It is infinite if a sync is needed."""
         periods = self._conditions.since(owner, changed_at - self._memory_s)
-        if _is_narrow(periods, owner, node) or self._find_lost_relays(owner, owner.changed_at):
+        if _is_narrow(periods, owner, node) or self._is_stranded(owner, owner.changed_at):
             return inf
         slow_s = max(one.unavoidable_delay_s(owner, node) for one in periods)
         loss = max(one.loss for one in periods)
         retries_s = self._retries_s(loss) if loss > bounds.ORDINARY_LOSS else 0.0
         return _count_trips(owner) * slow_s + retries_s
 
+    def _is_stranded(self, owner: Member, changed_at: float) -> bool:
+        """Return whether one relay may have lost both a change and the owner's last, which would show the gap."""
+        return bool(self._find_lost_relays(owner, changed_at) & self._find_lost_relays(owner, owner.changed_at))
+
     def _find_lost_relays(self, owner: Member, changed_at: float) -> set[Member]:
         """Return the members with a faulty link that went silent too soon after a change to find a detour for it."""
         before = self._conditions.since(owner, changed_at)[-1]
         after = self._conditions.since(owner, changed_at + self._failover_s)[-1]
-        silent = before.members - after.members if owner in after.members else ()
+        if owner not in after.members:  # the owner went silent, and not its relays
+            return set()
+        silent = before.members - after.members
         return {member for member in silent if before.loss or any(member in pair for pair in before.cut)}
 
     def _has_met_cut(self, owner: Member, changed_at: float) -> bool:

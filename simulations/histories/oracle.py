@@ -27,17 +27,16 @@ A violation is named after its promise, and the way in which that was broken:
     maintenance  A host that is down in maintenance raises no finding for an hour. See `maintenance`.
     disk         A failing disk decides the response to a change, never its effect. See `disks` and `disk_steps`.
     drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
-    true-status  Status is healthy only when the cluster is, and always when it is.
+    true-status  Status is healthy only when the cluster is, and always when it is. See `true_status`.
 """
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import combinations
 from math import inf
 from typing import Any
 
 from shoal.simulations.histories import bounds
-from shoal.simulations.histories.alarms import ANY_DATACENTER, Service, Verdicts
+from shoal.simulations.histories.alarms import Service, Verdicts
 from shoal.simulations.histories.allowance import Allowances
 from shoal.simulations.histories.answers import Answers, Breaches
 from shoal.simulations.histories.balancers import Balancers
@@ -46,21 +45,19 @@ from shoal.simulations.histories.datacenters import Datacenters
 from shoal.simulations.histories.disks import Disks
 from shoal.simulations.histories.durability import Durability
 from shoal.simulations.histories.entries import Entry
-from shoal.simulations.histories.expectations import NEVER
 from shoal.simulations.histories.isolation_grace import excuse_expired_grace, find_lasting_errors, follow_isolation
-from shoal.simulations.histories.lateness import Lateness, is_behind
+from shoal.simulations.histories.lateness import Lateness
 from shoal.simulations.histories.ledger import Ledger
 from shoal.simulations.histories.lone_restart import excuse_lone_restart
-from shoal.simulations.histories.maintenance import Maintenance, may_report_failure
+from shoal.simulations.histories.maintenance import Maintenance
 from shoal.simulations.histories.observer import Observer
 from shoal.simulations.histories.staleness import find_stale, find_stale_instances
+from shoal.simulations.histories.true_status import TrueStatus
 from shoal.simulations.histories.truth import Member
 from shoal.simulations.histories.view import LIVE, Answer, Lookup, View, show_lookup
-from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE, SHARED_SERVICE
+from shoal.simulations.histories.wording import join, names_of
+from shoal.simulations.operations.machine import DEPLOYED_SERVICE, SHARED_SERVICE
 from shoal.simulations.result import Violation
-
-FAILURES_OF_FLAPPING = 2
-"""A member that went down this often may be reported as flapping after it has recovered."""
 
 
 class Oracle:
@@ -77,7 +74,6 @@ class Oracle:
         self.is_waiting = False
         self._ledger = ledger
         self._truth = ledger.truth
-        self._is_skewed = is_skewed
         self._datacenters = Datacenters(ledger, self.counts)
         self._lateness = Lateness(ledger, self.counts)
         self._durability = Durability(ledger, self.counts)
@@ -86,6 +82,7 @@ class Oracle:
         self._balancers = Balancers(ledger, self.counts)
         self._maintenance = Maintenance(ledger, self.counts)
         self._disks = Disks(ledger.truth, self.counts)
+        self._true_status = TrueStatus(ledger, self._disks, is_skewed=is_skewed)
 
     def report(self, member: Member, breaches: Iterable[tuple[str, str]]) -> None:
         """Record violations at a node."""
@@ -153,7 +150,7 @@ class Oracle:
         """Yield the members whose services the node denies, although it should know them."""
         for member in self._truth.current.values():
             if node.known.get(member, inf) <= self._truth.now and (denying := member.denied_by(view)):
-                yield member, f"{_join(denying)} deny {member.service}"
+                yield member, f"{join(denying)} deny {member.service}"
 
     # --- the six promises -----------------------------------------------------------------------
 
@@ -174,7 +171,7 @@ class Oracle:
     def _lacking_services_give_errors(self, node: Observer, view: View) -> Breaches:
         denying = view.denying(node.member.service) or view.denying(SHARED_SERVICE)
         if denying and node.member.must_be_served:
-            yield "lacking/own", f"{_join(denying)} deny the node's own instance"
+            yield "lacking/own", f"{join(denying)} deny the node's own instance"
         for member, denial in self._denials(node, view):
             if (since := node.run.live_since.get(member)) is not None:
                 yield "lacking/denied", f"{denial}, although {member.name} has been listed as live since {since:.1f} s"
@@ -184,20 +181,20 @@ class Oracle:
             return
         self.counts["views that must doubt a loss"] += 1
         how = "across a restart" if doubt.is_across_restart else "together"
-        loss = f"{_names(doubt.lost)} of {doubt.alive_count} members went silent {how} at {doubt.at:.1f} s"
+        loss = f"{names_of(doubt.lost)} of {doubt.alive_count} members went silent {how} at {doubt.at:.1f} s"
         if denied := [member for member in doubt.lost if member.denied_by(view)]:
             since = f"{self._truth.now - doubt.counts_from:.1f} s into the doubt"
-            yield "doubt/skipped", f"the services of {_names(denied)} are denied {since}, although {loss}"
+            yield "doubt/skipped", f"the services of {names_of(denied)} are denied {since}, although {loss}"
         if doubt.is_isolation and doubt.has_all_verdicts:
             if not view.is_isolated:
                 yield "isolation/skipped", f"the node is not isolated, although {loss}"
             elif unnamed := [member for member in doubt.lost if member.id not in view.missing]:
-                yield "isolation/unnamed", f"`missing` lacks {_names(unnamed)}, although {loss}"
+                yield "isolation/unnamed", f"`missing` lacks {names_of(unnamed)}, although {loss}"
 
     def _doubt_has_a_reason(self, node: Observer, view: View) -> Breaches:
         losses = self._ledger.losses[node.member]
         may_be_isolated = self._truth.now <= losses.may_be_isolated_until
-        state = f"live: {_names(node.run.live_since)}; missing: {_join(view.missing.values())}"
+        state = f"live: {names_of(node.run.live_since)}; missing: {join(view.missing.values())}"
         if view.is_isolated and not may_be_isolated:
             yield "isolation/false", f"the node is isolated, but has not lost all of two or more peers ({state})"
         for member, at in node.reaped_at.items():
@@ -210,7 +207,7 @@ class Oracle:
         if node.left_behind or node.left_in_doubt:
             deadlines["its leave"] = self._after(node.member.started_at, bounds.DOUBT + bounds.LATE)
         if losses.doubted:
-            deadlines[f"the loss of {_names(losses.doubted)}"] = losses.may_doubt_until
+            deadlines[f"the loss of {names_of(losses.doubted)}"] = losses.may_doubt_until
         for member in node.awaited:
             deadlines[f"waiting for {member.name}"] = self._may_lack_until(node, view, member)
         reason = max(deadlines, key=deadlines.__getitem__)
@@ -268,7 +265,7 @@ class Oracle:
         native = sorted(f"{listed.host}={listed.status}" for listed in view.members.values())
         for front_end, statuses in view.statuses.items():
             if statuses != native:
-                yield "one-story/embedding", f"{front_end} has {_join(statuses)}, but HTTP has {_join(native)}"
+                yield "one-story/embedding", f"{front_end} has {join(statuses)}, but HTTP has {join(native)}"
         if len(set(view.doubts.values())) > 1:
             yield "one-story/partial", f"the front ends disagree on whether the view is partial: {view.doubts}"
         if state != "partial" and not view.is_ready and node.member.disk_fault is None:
@@ -306,7 +303,7 @@ class Oracle:
 
     def _watchers_are_current(self, node: Observer, view: View) -> Breaches:
         if len(set(view.deployed.values())) > 1:
-            yield "one-story/deployed", f"{_join(view.deployed)} disagree on the instances of {DEPLOYED_SERVICE}"
+            yield "one-story/deployed", f"{join(view.deployed)} disagree on the instances of {DEPLOYED_SERVICE}"
         for service, answer in view.answers.items():
             yield from self._answer_is_right(node, answer)
             watched = node.run.watched.get(service)
@@ -330,7 +327,7 @@ class Oracle:
         if node.left_behind and self._truth.now < self._after(node.sought_since, bounds.DOUBT - bounds.EARLY):
             self.counts["views that must doubt after a leave"] += 1
             if denied := [one for one in node.left_behind if one.has_process and one.denied_by(view)]:
-                yield "rejoin/denied", f"the services of {_names(denied)} are denied before the node has rejoined"
+                yield "rejoin/denied", f"the services of {names_of(denied)} are denied before the node has rejoined"
 
     def check_rejected(self, member: Member, view: View, status: Any) -> None:
         """Check a new node that is one of its own seeds, and whose key the others have rejected for a while."""
@@ -459,7 +456,7 @@ class Oracle:
         node = self._ledger.nodes[member]
         failed = {entry.get("id") for entry in entries if entry["event"] == "member-failed"}
         if wronged := [one for one in node.others if one.id in failed and one not in node.may_have_failed]:
-            self.report(member, [("detector/brief", f"{_names(wronged)} was failed, although no timeout has passed")])
+            self.report(member, [("detector/brief", f"{names_of(wronged)} was failed, although no timeout has passed")])
 
     def _relays_prevent_suspicion(self, node: Observer, entries: list[Any]) -> Breaches:
         truth, group = self._truth, {node.member, *node.paths.connected}
@@ -482,7 +479,7 @@ class Oracle:
     def check_status(self, member: Member, status: Any, asked_at: float) -> None:
         """Check a status report. The node's view must have been the same before and after it."""
         self.counts["healthy reports" if status["verdict"] == "healthy" else "unhealthy reports"] += 1
-        self.report(member, self._status_is_true(self._ledger.nodes[member], status, asked_at))
+        self.report(member, self._true_status.check(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._datacenters.check_status(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._lateness.check_status(self._ledger.nodes[member], status, asked_at))
         self.report(member, self._maintenance.check_status(self._ledger.nodes[member], status, asked_at))
@@ -495,109 +492,3 @@ class Oracle:
     def check_exported(self, member: Member, verdicts: Verdicts) -> None:
         """Check the service verdicts in a node's metrics."""
         self.report(member, self._bystanders.check_exported(self._ledger.nodes[member], verdicts))
-
-    def _status_is_true(self, node: Observer, status: Any, asked_at: float) -> Breaches:
-        assert node.view is not None
-        if +Counter(status["members"]) != Counter(member.status for member in node.view.members.values()):
-            yield "one-story/status", f"status counts {status['members']}, unlike the member list"
-        is_quiet = asked_at > self._after(self._truth.stepped_at, bounds.RECOVERY)
-        problem = _find_shown_problem(node, node.view) or (
-            self._find_hidden_problem(node, asked_at) if is_quiet else ""
-        )
-        if status["verdict"] == "healthy" and problem:
-            yield "true-status/healthy", f"status is healthy, although {problem}"
-        is_nearly_full = node.catalog_use()[0] >= bounds.WARNING_SHARE
-        if is_quiet and is_nearly_full and all(one["kind"] != "catalog-full" for one in status["findings"]):
-            yield "catalog/unwarned", "status does not warn that the catalog is nearly full"
-        is_well = not problem and not may_report_failure(node, node.view)
-        if is_quiet and is_well and self._has_converged(node, asked_at):
-            for finding in status["findings"]:
-                if not (self._is_true_finding(node, finding, asked_at) or self._disks.explains(finding)):
-                    yield "true-status/unhealthy", f"nothing is wrong, but status says: {finding['summary']}"
-
-    def _find_hidden_problem(self, node: Observer, asked_at: float) -> str:
-        unannounced = [member for member in node.run.live_since if member.announced_until == -inf]
-        live = [member for member in unannounced if not _may_end_quietly(member) or member in node.paths.connected]
-        if absent := set(live) - node.paths.connected:
-            return f"{_names(absent)} is down or unreachable"
-        for one, other in combinations((node.member, *live), 2):
-            if not self._truth.has_both(one, other):
-                return f"the link between {one.name} and {other.name} is blocked"
-        possible = self._ledger.expectations.possible(node.member, CHANGING_SERVICE, asked_at)
-        may_be_ignored = NEVER in possible or node.member.may_seem_in_maintenance
-        if node.member.check == "critical" and not may_be_ignored:
-            return f"the check of {CHANGING_SERVICE} is critical"
-        return ""
-
-    def _has_converged(self, node: Observer, asked_at: float) -> bool:
-        """Return whether all connected nodes have listed exactly each other, in complete views, for a while."""
-        steady_at = asked_at - self._truth.seconds(bounds.SPREAD)
-        return all(
-            one.view is not None
-            and not is_behind(one)
-            and one.run.partial_at < min(steady_at, asked_at - bounds.STATUS_CACHE_S)
-            and self._ledger.losses[one.member].may_doubt_until < asked_at
-            and one.run.live_since.keys() == one.paths.connected
-            and all(since < steady_at for since in one.run.live_since.values())
-            for one in (node, *self._ledger.peers_of(node))
-        )
-
-    def _may_lack_expected(self, node: Observer, name: str, asked_at: float) -> bool:
-        """Return whether a service may be expected in a place where the node has no usable instance of it."""
-        members = [one for one in (node.member, *node.paths.connected) if not one.may_seem_in_maintenance]
-        served = {member.datacenter for member in members if name in member.usable_services}
-        if served:
-            served.add(ANY_DATACENTER)
-        required = self._ledger.expectations.may_be_required(node.member, name, asked_at)
-        return any(service.datacenter not in served for service in required)
-
-    def _is_true_finding(self, node: Observer, finding: Any, asked_at: float) -> bool:
-        members = self._truth.members
-        match finding["kind"]:
-            case "seeds-silent":
-                has_other_seeds = bool(node.member.seeds - {node.member.host})
-                return has_other_seeds and not node.paths.connected
-            case "not-joined":
-                return node.is_out
-            case "clock-skew":
-                return self._is_skewed
-            case "service-down" if any(self._may_lack_expected(node, name, asked_at) for name in finding["services"]):
-                return True
-            case "service-down" | "service-degraded":
-                return any(member.check == "critical" or member.instances[DEPLOYED_SERVICE] for member in members)
-            case "service-lost" | "datacenter-down":  # `bystanders` says which of these are true
-                return any(member.is_ephemeral for member in members)
-            case "small-mtu":
-                recheck_s = self._truth.seconds(bounds.path_recheck(len(members))) + bounds.STATUS_CACHE_S
-                recent = self._ledger.conditions.since(node.member, self._truth.now - recheck_s)
-                return any(one.narrow for one in recent)
-            case "catalog-full":
-                return node.catalog_use()[1] >= bounds.WARNING_SHARE
-            case "member-flapping":
-                crashes = Counter({member.name: member.crash_count for member in members})
-                counts = crashes | node.failure_counts
-                return all(counts[name] >= FAILURES_OF_FLAPPING for name in finding["members"])
-        return False
-
-
-def _may_end_quietly(member: Member) -> bool:
-    """Return whether the end of a member may raise no finding, either before or after its verdict."""
-    return member.is_ephemeral or member.may_seem_in_maintenance
-
-
-def _find_shown_problem(node: Observer, view: View) -> str:
-    if view.is_partial:
-        return "the view is partial"
-    if not view.is_ready:
-        return "/readyz fails"
-    excused = {member.id for member in node.others if _may_end_quietly(member)}
-    failed = [one.name for id, one in view.members.items() if one.status == "failed" and id not in excused]
-    return f"{_join(failed)} has failed" if failed else ""
-
-
-def _join(names: Iterable[str]) -> str:
-    return ", ".join(sorted(names)) or "nobody"
-
-
-def _names(members: Iterable[Member]) -> str:
-    return _join(member.name for member in members)

@@ -3,6 +3,7 @@
 import pytest
 
 from shoal.node.services.listings import Listings
+from shoal.protocol.swim.sync.scheduler import SyncScheduler
 from shoal.simulations.histories.history import History
 from shoal.simulations.histories.trial import HistoryTrial
 from shoal.simulations.operations.machine import Machine
@@ -49,6 +50,19 @@ def test_deploy_is_timed_between_samples(monkeypatch, latency_s, rules):
 def test_late_check_is_caught(monkeypatch):
     add_latency(monkeypatch, 1.5)
     assert "late/healthy" in broken_rules("wan 2; wait 30; register n1")
+
+
+def test_stranded_change_that_no_sync_delivers_is_caught(monkeypatch):
+    lose = Machine.lose
+
+    async def lose_and_stop_all_syncs(self):
+        monkeypatch.setattr(SyncScheduler, "request", lambda *_: None)
+        await lose(self)
+
+    monkeypatch.setattr(Machine, "lose", lose_and_stop_all_syncs)
+    history = History.parse("lan 9; register r4; wait 12; cut r1 r2; fail-check r4; wait 0.17; lose r1; wait 25")
+    rules = {violation.checker for violation in HistoryTrial.of(4, history).run().violations}
+    assert {"late/stranded", "changes/stale"} <= rules
 
 
 def test_slow_link_of_the_owner_excuses_its_own_delay():

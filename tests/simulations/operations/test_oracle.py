@@ -56,6 +56,7 @@ def broken_rules(text, until_rule=""):
         "balancers",
         "drill",
         "lone_restart",
+        "true_status",
     ],
 )
 def test_oracle_imports_nothing_from_the_product(module):
