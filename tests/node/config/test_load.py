@@ -254,3 +254,17 @@ def test_stay_out_in_a_file_overrides_the_systemd_unit(tmp_path, stay_out, other
     path.write_text(f"stay_out = {str(stay_out).lower()}\n{other}")
     loaded = load({}, {"SHOAL_CONFIG": str(path), "SHOAL_STAY_OUT": "true", "NOTIFY_SOCKET": "/run/notify"})
     assert (loaded.config.stay_out, loaded.sources["stay_out"].kind) == (stay_out, "file")
+
+
+@pytest.mark.parametrize("key", ["second_look", "own_look", "early_probe"])
+def test_removed_setting_is_rejected_in_every_source(key, tmp_path):
+    """If it were ignored, the feature that it turned off would silently come back."""
+    (tmp_path / "a.toml").write_text(f"{key} = false")
+    with pytest.raises(ConfigError, match=f"unknown setting '{key}'"):
+        load_config({"config": str(tmp_path / "a.toml")}, {"HOME": "/h"})
+    with pytest.raises(ConfigError, match=f"unknown variable 'SHOAL_{key.upper()}'"):
+        load_config({}, {"HOME": "/h", f"SHOAL_{key.upper()}": "false"})
+    with pytest.raises(ConfigError, match=f"unknown setting '{key}'"):
+        Config.lan(**{key: False})
+    with pytest.raises(click.NoSuchOption):
+        click.command()(config_flags(lambda **_: None)).make_context("agent", ["--no-" + key.replace("_", "-")])

@@ -1,6 +1,0 @@
-"""Run the command line: `python -m shoal.node` is `shoal`."""
-
-from shoal.cli import main
-
-if __name__ == "__main__":
-    main()
