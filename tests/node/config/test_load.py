@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.node.config.config import SETTINGS
+from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.files import FILE_SIZE_MAX
 from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load, load_config
