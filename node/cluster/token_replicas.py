@@ -30,5 +30,5 @@ class TokenReplicas(RecordStore[str, TokenRecord]):
         return 0 if has_expired and not record.is_revoked else CARRIERS
 
     def placement(self, key: str) -> Placement:
-        """Order the members by ID, as older releases do. With two orders, all carriers could withdraw at once."""
+        """Order the members by ID. All members must use one order, or every carrier could withdraw at once."""
         return Placement(None)

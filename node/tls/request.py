@@ -4,7 +4,7 @@
     response = msgpack [certificate (PEM), error]
 
 The listeners are further addresses at which the host serves HTTPS, as "host:port" separated by spaces. They and their
-signature are optional, and a signer of version 0.4.0 ignores them.
+signature are optional.
 
 Either the certificate or the error is empty. Later versions may append fields.
 

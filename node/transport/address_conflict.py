@@ -40,7 +40,7 @@ class AddressConflict:
         if self._latest is None or self._latest.peer.address != self._own_address:
             return ""
         is_recent = self._driver.now - self._latest.at < REMEMBER_S
-        # An older release completes its join despite the conflict, and then does not dial again.
+        # A peer that does not check for the conflict completes its join, and then does not dial again.
         member = self._driver.engine.membership.get(self._latest.peer.id)
         is_listed = member is not None and member.status is not Status.LEFT and member.address == self._own_address
         return f"another node advertises the same address, {self._own_address}" if is_recent or is_listed else ""

@@ -16,7 +16,7 @@ are about to be refuted.
 
 Once several members have returned, this node stops relaying refutations, except those of its suspects. Whoever has
 declared those members failed is asking them directly. Since gossip brings the others nothing, a different view hash
-then starts a sync at once. Older releases get the refutations from their own gossip and syncs.
+then starts a sync at once. A member that makes no such search gets the refutations from its own gossip and syncs.
 """
 
 from collections import deque

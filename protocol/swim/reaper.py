@@ -152,7 +152,8 @@ class Reaper:
             return
         reap_after_s = self._context.settings.reap_after_s
         if now >= member.gone_at + listed_for_s(self._context, member, member.status):
-            # An early tombstone is backdated, so that older releases reap the member when they sync.
+            # An early tombstone is backdated, so that a peer that ignores the ephemeral flag also reaps the member
+            # when it syncs.
             self.reap(now, member, min(member.gone_at, now - reap_after_s))
         elif not self._retire_if_replaced(now, member):
             self.schedule(now, member)

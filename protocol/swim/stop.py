@@ -1,7 +1,7 @@
 """A planned stop: announce that this node expects to be back soon, and wait until the members have acked that.
 
-The announcement is a field of the signed record, so older releases relay it and report no change. It is sent directly,
-because the process exits before it could gossip. `detector.planned_restart` is the receiving side.
+The announcement is a field of the signed record, so a member that ignores the field still relays it. It is sent
+directly, because the process exits before it could gossip. `detector.planned_restart` is the receiving side.
 """
 
 from functools import partial

@@ -1,4 +1,4 @@
-"""Checks that members running an older release receive no message that they would not understand."""
+"""Checks that no member receives a message for which it lacks the capability."""
 
 from typing import get_args
 

@@ -149,7 +149,7 @@ def test_member_that_joins_another_cluster_spreads_its_list() -> None:
 
 
 class UnlimitedQueue(BroadcastQueue):
-    """The queue of 0.9.0 and older, which pass on every record that a sync brings."""
+    """A queue that passes on every record that a sync brings."""
 
     has_record_backlog = False
 

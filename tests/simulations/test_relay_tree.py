@@ -164,14 +164,14 @@ def test_a_datacenter_does_not_wait_for_another(monkeypatch):
     assert measure(fleet, briefly).longest_s <= 0.5, "failover works while the other datacenter is cut off"
 
 
-def test_an_older_release_gets_every_change_but_no_batch():
+def test_a_member_without_the_capability_gets_every_change_but_no_batch():
     fleet = Fleet(12, 0)
-    older = fleet.nodes[0]
-    profile = replace(older.engine.local.profile, capabilities=CAPABILITIES & ~RELAYS_FACTS)
-    older.engine.local.update(older.now(fleet.world.now), profile)
-    fleet.world.perform_request(older, older.engine.context.drain())
+    leaf = fleet.nodes[0]
+    profile = replace(leaf.engine.local.profile, capabilities=CAPABILITIES & ~RELAYS_FACTS)
+    leaf.engine.local.update(leaf.now(fleet.world.now), profile)
+    fleet.world.perform_request(leaf, leaf.engine.context.drain())
     fleet.world.run(5.0)
-    batches = Batches(older)
+    batches = Batches(leaf)
     fleet.world.watch(batches)
     assert measure(fleet, briefly).longest_s <= 0.5
     assert measure(fleet, lambda _: fleet.world.put_fact(fleet.nodes[5], b"large", bytes(3_000))).longest_s <= 0.5

@@ -1,9 +1,9 @@
 """Whether this node's copy of one owner's facts is current. Whether whole members are missing is for `peer_table`.
 
-    the owner's release     the evidence
-    0.5.0 and later         the digest in its newest fact (`fact_digest`), and the fact version in its record
-    0.4.0                   a count of its facts, which shows a missing key but not an outdated value
-    older                   none
+    what the owner signs    the evidence
+    digests                 the digest in its newest fact (`fact_digest`), and the fact version in its record
+    only a count            the number of its facts, which shows a missing key but not an outdated value
+    neither                 none
 
 A process publishes its first count once it has restored its services, so a copy without that count is not complete.
 """
@@ -74,7 +74,8 @@ def count_facts(facts: Facts, owner: MemberId) -> int:
 
 def _has_earlier_values(facts: Facts, owner: Record) -> bool:
     restart_version = facts.restart_version(owner.id)
-    # An older release hears of such values only in a sync, so a wait for those in the overflow store might never end.
+    # An owner without the relay tree hears of such values only in a sync, which omits the overflow store. A wait for
+    # the values in that store might never end.
     held = facts.copy_of(owner.id) if owner.capabilities & RELAYS_FACTS else facts.of(owner.id).values()
     values = (fact for fact in held if fact.value and fact.key != COORDINATE_KEY)
     return restart_version >= 0 and any(fact.version <= restart_version for fact in values)

@@ -7,7 +7,7 @@ same quota. If the total limit is reached, the most recently met owner is droppe
 These facts are still part of this node's copy: the catalog lists them, and they count toward their owner's digest.
 An owner that restarts deletes a value of its previous process only when a peer shows it that value, so none may stay
 hidden here. They therefore return to the main store when it has capacity again. Until then, a node with a gap sends
-them to their owner directly. Members up to 0.4.0 learn of them only in a sync.
+them to their owner directly. An owner without the relay tree learns of them only in a sync.
 """
 
 from bisect import insort

@@ -13,5 +13,5 @@ Read in this order:
     receipts    what an ack reports; `swim.fact_inbox` is the rest of the receiving end
     fallback    asking an owner for the facts that are known to be missing
 
-`older_releases` serves the members that do not know the tree.
+`gossip_only` serves the members that lack the capability for the tree.
 """

@@ -79,8 +79,8 @@ class SyncScheduler:
         return sync
 
     def handle_lacks_facts(self, now: float, id: MemberId) -> None:
-        """Bring a member of an older release the facts that the relay tree cannot."""
-        self.request(now, id, SyncReason.PUSH_TO_OLDER)
+        """Bring a member without the relay tree the facts that gossip cannot."""
+        self.request(now, id, SyncReason.PUSH_WITHOUT_TREE)
 
     def handle_suspected(self, now: float, id: MemberId) -> None:
         """Deliver an accusation by a sync if pings cannot."""

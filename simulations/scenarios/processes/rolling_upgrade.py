@@ -1,6 +1,6 @@
 """rolling_upgrade: members are upgraded to the next protocol version one at a time, and some are rolled back.
 
-The next version adds record fields, a message type and a kind of fact. If older members rejected any of these, they
+The next version adds record fields, a message type and a kind of fact. If the others rejected any of these, they
 would drop whole packets and stop forwarding them, which would split the cluster.
 """
 

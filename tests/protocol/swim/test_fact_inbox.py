@@ -51,7 +51,7 @@ def messages(effects, kind, to):
 def test_a_fact_over_the_rate_limit_is_not_acknowledged_and_counts_as_missing(monkeypatch):
     monkeypatch.setattr(publisher, "SYNCED_BURST", 4)
     pair = Pair()
-    pair.owner.facts.allowance = publisher.Budget(1.0, 100)  # as an older release
+    pair.owner.facts.allowance = publisher.Budget(1.0, 100)  # an owner that does not pace itself
     assert all(pair.deliver(0.1, pair.publish(key)) for key in (b"a", b"b", b"c", COUNT_KEY))
     assert pair.coverage is Coverage.CURRENT
     dropped = pair.publish(b"d")

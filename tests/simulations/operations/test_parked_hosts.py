@@ -365,23 +365,23 @@ async def test_hosts_whose_lists_predate_a_member_are_no_witnesses(cluster, tmp_
 
 
 @simulated(nodes=3)
-async def test_older_release_is_no_witness_and_informs_no_newcomer(cluster, monkeypatch):
-    older, survivor, lost = cluster.machines
+async def test_member_without_the_missing_fact_is_no_witness_and_informs_no_newcomer(cluster, monkeypatch):
+    minimal, survivor, lost = cluster.machines
     await _cut_power(cluster)
     with monkeypatch.context() as patch:
         patch.setattr(startup, "NAMES_MISSING", 0)
-        await older.start()
-    publish = older.node.driver.publish
-    older.node.driver.publish = lambda key, *rest, **named: key == MISSING_KEY or publish(key, *rest, **named)
+        await minimal.start()
+    publish = minimal.node.driver.publish
+    minimal.node.driver.publish = lambda key, *rest, **named: key == MISSING_KEY or publish(key, *rest, **named)
     await trio.sleep(SETTLE_S)
     await cluster.add()
     await trio.sleep(10)
     await survivor.start()
-    await _expect_missing(lost, older, survivor)
+    await _expect_missing(lost, minimal, survivor)
 
 
 @simulated(nodes=2)
-async def test_newcomer_that_joined_with_an_older_release_is_no_witness(cluster, monkeypatch):
+async def test_newcomer_whose_directory_has_no_gaps_is_no_witness(cluster, monkeypatch):
     survivor, lost = cluster.machines
     await _cut_power(cluster)
     await survivor.start()

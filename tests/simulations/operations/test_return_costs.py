@@ -39,10 +39,10 @@ def test_survivors_publish_nothing_and_rarely_sync_when_a_rack_returns():
     assert median(simulate(restart_rack, 10, seed=seed, coordinates=False) for seed in range(1, 6)) <= 1
 
 
-@pytest.mark.parametrize("looks_older", [False, True])
+@pytest.mark.parametrize("lacks_tree", [False, True])
 @simulated(nodes=6, coordinates=False)
-async def test_healing_an_even_split_publishes_facts_only_for_older_releases(cluster, monkeypatch, looks_older):
-    if looks_older:
+async def test_healing_an_even_split_publishes_facts_only_if_a_member_lacks_the_tree(cluster, monkeypatch, lacks_tree):
+    if lacks_tree:
         monkeypatch.setattr("shoal.node.view.peer_traits.RELAYS_FACTS", 0)
     await trio.sleep(5)
     cluster.links.split("n1", "n2", "n3")
@@ -50,7 +50,7 @@ async def test_healing_an_even_split_publishes_facts_only_for_older_releases(clu
     facts = own_facts(cluster.machines)
     cluster.links.heal()
     await cluster.converge()
-    assert (own_facts(cluster.machines) != facts) is looks_older
+    assert (own_facts(cluster.machines) != facts) is lacks_tree
 
 
 async def fail_host(cluster, machine):

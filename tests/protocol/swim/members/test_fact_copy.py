@@ -55,13 +55,13 @@ def test_receiving_a_fact_again_is_not_a_change():
     assert store.digest(PEER.id) == before
 
 
-def test_copy_reaches_the_count_of_an_older_release():
+def test_copy_reaches_the_count_of_an_owner_without_digests():
     count = sign_fact(PEER, COUNT_KEY, 99, (2 * LIMIT).to_bytes(COUNT_SIZE))
     store = store_with([*values(2 * LIMIT), count])
     assert coverage(store, replace(PEER.record(), capabilities=COUNTS_FACTS)) is Coverage.UNKNOWN
 
 
-@pytest.mark.parametrize(("capabilities", "is_stale"), [(RELAYS_FACTS, True), (0, False)], ids=["current", "older"])
+@pytest.mark.parametrize(("capabilities", "is_stale"), [(RELAYS_FACTS, True), (0, False)], ids=["tree", "no tree"])
 def test_value_of_the_previous_process_makes_a_copy_stale_if_its_owner_can_be_told(capabilities, is_stale):
     store = store_with([sign_fact(PEER, b"leftover", 1, b"v")])
     record = replace(PEER.record(5), begun=5, capabilities=capabilities)

@@ -31,7 +31,7 @@ def test_sync_is_counted_by_reason_and_runs_once_per_peer(reason):
     assert engine.counters.syncs_by_reason == {reason.value: 1}
 
 
-def test_older_release_gets_one_more_sync_for_all_facts_that_arrive_during_one():
+def test_member_without_the_tree_gets_one_more_sync_for_all_facts_that_arrive_during_one():
     engine = quiet_pair()
     for now in (0.0, 0.01, 0.02):
         engine.context.publish(now, MemberEvent.LACKS_FACTS, PEER.id)
@@ -46,7 +46,7 @@ def test_older_release_gets_one_more_sync_for_all_facts_that_arrive_during_one()
 def test_pending_requests_are_bounded_and_end_with_a_leave():
     engine, ids = with_peers(PENDING_MAX + 5)
     for id in ids:
-        engine.syncs.request(0.0, id, SyncReason.PUSH_TO_OLDER)
+        engine.syncs.request(0.0, id, SyncReason.PUSH_WITHOUT_TREE)
     assert len(engine.syncs.pending) == PENDING_MAX
     engine.leave(0.0)
     engine.syncs.begin_pending(2.0)

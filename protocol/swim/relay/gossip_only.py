@@ -1,4 +1,4 @@
-"""Members up to 0.4.0 are leaves of the tree. They get facts as ordinary gossip, and acknowledge nothing."""
+"""Members without the capability for the tree are leaves. They get facts as ordinary gossip, and send no acks."""
 
 from collections import deque
 
@@ -13,7 +13,7 @@ DATAGRAMS_MAX = 8
 """Datagrams sent at once, since there is no flow control."""
 
 
-def send_to_older(context: Context, gossip: Gossiper, now: float, peer: MemberId, parcels: list[Parcel]) -> None:
+def send_as_gossip(context: Context, gossip: Gossiper, now: float, peer: MemberId, parcels: list[Parcel]) -> None:
     """Send facts until one is too large for a datagram, and ask for a sync to deliver the rest."""
     capacity = gossip.room(peer, False) - PACKET_OVERHEAD
     facts = dict.fromkeys(parcel.fact for parcel in parcels if parcel.fact.owner != peer)
