@@ -14,8 +14,8 @@ class EventHeader(TypedDict):
 
     index: int
     time: Moment
-    at: UnixTime
-    """`time`, in Unix seconds."""
+    at: NotRequired[UnixTime]
+    """`time`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
 
 
 class EventAnswer(EventHeader):

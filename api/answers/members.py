@@ -57,7 +57,7 @@ class MemberAnswer(TypedDict):
     address: str
     """Gossip address."""
     status: Status
-    restarting_until: NotRequired[Moment | None]
+    restarting_until: Moment | None
     """When the member must be back, if it has announced a restart. Its status stays `alive` until then."""
     tags: Mapping[str, str]
     incarnation: int
@@ -76,18 +76,18 @@ class MemberAnswer(TypedDict):
     """Round-trip time of a recent probe in seconds, or null if none was measured."""
     coordinate: CoordinateAnswer | None
     """Network coordinate, or null if the member has not published one, as is usual when latencies are low."""
-    maintenance: NotRequired[InMaintenanceAnswer | None]
-    """Null unless the node is in maintenance. Older agents omit it."""
+    maintenance: InMaintenanceAnswer | None
+    """Null unless the node is in maintenance."""
     is_signer: NotRequired[bool]
     """Present and true if the member has the key of the cluster's CA, and issues certificates."""
     is_ephemeral: NotRequired[bool]
     """Present and true if the member's failure raises no alert."""
-    since: UnixTime
-    """`changed_at`, in Unix seconds."""
-    first_seen: UnixTime
-    """`first_seen_at`, in Unix seconds."""
-    created_at_ms: UnixMilliseconds
-    """`created_at`, in Unix milliseconds."""
+    since: NotRequired[UnixTime]
+    """`changed_at`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
+    first_seen: NotRequired[UnixTime]
+    """`first_seen_at`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
+    created_at_ms: NotRequired[UnixMilliseconds]
+    """`created_at`, in Unix milliseconds. Sent only because the client of 0.11.0 requires it."""
 
 
 class MembersAnswer(TypedDict):
@@ -166,8 +166,8 @@ class EvidenceAnswer(TypedDict):
     """The evidence for one event in a member's history."""
 
     time: Moment
-    at: UnixTime
-    """`time`, in Unix seconds."""
+    at: NotRequired[UnixTime]
+    """`time`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
     change: str
     """An event such as `member-suspect`, or a step toward one such as `watch-closed` or `probe-failed`."""
     status: Status
@@ -200,17 +200,17 @@ class ExplanationAnswer(TypedDict):
 
     id: str
     name: str
-    address: NotRequired[str]
-    """The gossip address that this node probes. Older agents omit it."""
+    address: str
+    """The gossip address that this node probes."""
     status: Status
     forgotten: int
     """How many older entries were dropped."""
     entries: Sequence[EvidenceAnswer]
-    watched: NotRequired[bool]
+    watched: bool
     """Whether this node has an open watch connection to the member."""
-    path: NotRequired[PathCondition]
+    path: PathCondition
     """`small_mtu` if the path to the member drops large datagrams, `tcp_only` if it drops all, and otherwise `ok`."""
-    fails_in_s: NotRequired[float | None]
+    fails_in_s: float | None
     """Seconds until a suspect or restarting member is declared failed, unless it responds. It is an estimate."""
     namesakes: NotRequired[Sequence[MemberRefAnswer]]
     """Up to eight other listed members with the same name, if there are any."""

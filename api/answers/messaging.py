@@ -49,7 +49,7 @@ class QueryDoneAnswer(TypedDict):
     unfinished: Sequence[str]
     """They did not finish before the timeout."""
     unsupported: Sequence[str]
-    """They run a release without queries."""
+    """They lack the capability for queries."""
 
 
 QueryProgressAnswer = QueryAckAnswer | QueryResponseAnswer | QueryDoneAnswer
@@ -72,7 +72,7 @@ class QueryStreamAnswer(TypedDict):
     unfinished: NotRequired[Sequence[str]]
     """Members that did not finish before the timeout."""
     unsupported: NotRequired[Sequence[str]]
-    """Members that run a release without queries."""
+    """Members that lack the capability for queries."""
 
 
 class QueryAnswer(TypedDict):

@@ -17,9 +17,9 @@ class ServiceCountsAnswer(TypedDict):
     passing: int
     warning: int
     critical: int
-    maintenance: NotRequired[int]
-    """How many of the critical instances are in maintenance. Older agents omit it."""
-    maintenance_reasons: NotRequired[Sequence[str]]
+    maintenance: int
+    """How many of the critical instances are in maintenance."""
+    maintenance_reasons: Sequence[str]
     """Up to eight different reasons for their maintenance."""
     required_tags: NotRequired[Sequence[str]]
     """Present if its definitions name tags that must each have a passing instance."""
@@ -51,10 +51,10 @@ class ServicesAnswer(TypedDict):
 
     index: int
     services: Sequence[ServiceAnswer]
-    datacenters: NotRequired[Sequence[str]]
-    """All datacenters in lowercase, beginning with this node's. Older agents omit it."""
-    problems: NotRequired[Sequence[ServiceProblemAnswer]]
-    """By name and datacenter. Older agents omit it."""
+    datacenters: Sequence[str]
+    """All datacenters in lowercase, beginning with this node's."""
+    problems: Sequence[ServiceProblemAnswer]
+    """By name and datacenter."""
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
@@ -108,12 +108,12 @@ class InstanceAnswer(TypedDict):
     meta: Mapping[str, str]
     status: CheckStatus
     checks: Sequence[InstanceCheckAnswer]
-    service: NotRequired[str]
-    """The name of the service. Older agents omit it, as they do `maintenance`."""
-    maintenance: NotRequired[InMaintenanceAnswer | None]
+    service: str
+    """The name of the service."""
+    maintenance: InMaintenanceAnswer | None
     """Null unless the instance or its node is in maintenance, in which case `status` is critical."""
-    datacenter: NotRequired[str]
-    """The datacenter of its node. Older agents omit it."""
+    datacenter: str
+    """The datacenter of its node."""
     weight: NotRequired[int]
     """With `?resolve_in`, its weight in an SRV record."""
 
@@ -145,11 +145,11 @@ class NodeHealthAnswer(TypedDict):
     service_tags: NotRequired[Mapping[str, Sequence[str]]]
     """In a list with `?detail=true`, the tags of the instances that have `required_tags`, if any, by instance ID."""
     datacenter: NotRequired[str]
-    """The datacenter of an external node, or of any node in a list with `?detail=true`. Older agents omit it."""
+    """The datacenter of an external node, or of any node in a list with `?detail=true`."""
     failing_checks: NotRequired[Sequence[FailingCheckAnswer]]
     """In a list with `?detail=true`, the checks that are not passing, including maintenance."""
     external: NotRequired[bool]
-    """Present and true for an external node. Older agents omit it, and the fields below."""
+    """Present and true for an external node."""
     address: NotRequired[str]
     """The address of an external node."""
     tagged_addresses: NotRequired[Mapping[str, str]]
@@ -180,7 +180,7 @@ class NodeAnswer(NodeHealthAnswer):
 
 
 NO_DNS_NAME = "cannot be looked up in DNS"
-"""Part of a warning in `RegistrationAnswer`. Clients of every version recognize the warning by it."""
+"""Part of a warning in `RegistrationAnswer`. Clients recognize the warning by it."""
 
 
 class RegistrationAnswer(TypedDict):
@@ -231,8 +231,8 @@ class InstancesAnswer(TypedDict):
     """With `?failover`, how many datacenters were tried after this node's."""
     datacenter: NotRequired[str]
     """With `?resolve_in`, the datacenter of the instances."""
-    datacenters: NotRequired[Sequence[str]]
-    """This node's datacenter and those with an instance, whatever the filters, in lowercase. Older agents omit it."""
+    datacenters: Sequence[str]
+    """This node's datacenter and those with an instance, whatever the filters, in lowercase."""
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 

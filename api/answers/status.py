@@ -1,7 +1,7 @@
 """The cluster's health."""
 
 from collections.abc import Mapping, Sequence
-from typing import Literal, NotRequired, TypedDict
+from typing import Literal, TypedDict
 
 from shoal.api.answers.times import Moment
 
@@ -45,10 +45,10 @@ class StatusAnswer(TypedDict):
     """Conditions that are not problems, such as maintenance."""
     asked: int
     """The live members that were asked for a report, including this node."""
-    not_asked: NotRequired[int]
-    """The live members that there was no time to ask. Older agents ask all, and omit this."""
+    not_asked: int
+    """The live members that there was no time to ask."""
     responded: int
     unresponsive: Sequence[str]
     outdated: Sequence[str]
-    """Members whose version is too old to report."""
+    """Members that do not support the status query, and so cannot report."""
     security: ProtectionAnswer

@@ -1,8 +1,8 @@
 """Logs the error that has ended an agent, and chooses the exit code.
 
 Every failure exits with 1, which programs may rely on. A service manager needs to know whether a restart can help, so
-it can ask for another code for permanent failures. The variable has no `SHOAL_` prefix, because older releases reject
-unknown variables with that prefix, and a unit file may outlive a rollback.
+it can ask for another code for permanent failures. The variable has no `SHOAL_` prefix, because it is not a
+setting, and the agent rejects unknown variables with that prefix.
 """
 
 import logging

@@ -143,19 +143,18 @@ def _format_event(entry: EvidenceAnswer, name: str) -> str:
 def _format_heading(history: ExplanationAnswer) -> list[str]:
     verdict = f"{'has' if history['status'] in ('failed', 'left') else 'is'} {paint_status(history['status'])}"
     lines = [f"{escape(history['name'])} ({escape(history['id'])}) {verdict}, as seen by this agent"]
-    if history.get("address"):
-        role = "its gossip address was" if history["status"] == "left" else "probes go to"
-        lines.append(f"  {role} {escape(history['address'])}")
+    role = "its gossip address was" if history["status"] == "left" else "probes go to"
+    lines.append(f"  {role} {escape(history['address'])}")
     if namesakes := history.get("namesakes"):
         others = ", ".join(f"{one['name']} at {one['address']} ({one['status']})" for one in namesakes[:2])
         lines.append(f"  not to be confused with {escape(others)}{' and others' if namesakes[2:] else ''}")
-    if (fails_in_s := history.get("fails_in_s")) is not None and history["status"] == "alive":
+    if (fails_in_s := history["fails_in_s"]) is not None and history["status"] == "alive":
         lines.append(f"  it is restarting, and has {format_duration(fails_in_s)} left to return")
     elif fails_in_s is not None:
         lines.append(f"  it will be declared failed in {format_duration(fails_in_s)} unless it responds")
-    if fault := PATH_FAULTS.get(history.get("path", "")):
+    if fault := PATH_FAULTS.get(history["path"]):
         lines.append(f"  {fault}")
-    if history.get("watched"):
+    if history["watched"]:
         lines.append("  this agent has a watch connection to it, which closes if the process exits")
     return lines
 

@@ -90,7 +90,7 @@ def force_leave(session: Session, node: str, prune: bool) -> None:
     listing = _list_members(session)
     status, shown, id = ("", node, "") if listing is None else _look_up(listing, node)
     params = {"node": node} | ({"prune": "true"} if prune else {})
-    session.client.request("PUT", "/v1/agent/force-leave", params, answer=bytes)  # the route that every release has
+    session.client.request("PUT", "/v1/agent/force-leave", params, answer=bytes)
     if session.as_json:
         print_json({"node": node, "status_before": status, "prune": prune})
     elif status == "missing":

@@ -89,7 +89,7 @@ def query(
     finished, and names those that did not respond. Pass - as PAYLOAD to read it from standard input. With --json, each
     acknowledgment, each response and the summary is one line, and payloads are in base64.
 
-    The exit code is 1 if nobody responded, or if a member timed out or is too old to take part.
+    The exit code is 1 if nobody responded, or if a member timed out or does not support queries.
 
     \b
     Examples:
@@ -143,7 +143,7 @@ def _print_summary(done: QueryDoneAnswer, acknowledged: set[str]) -> None:
         "no responder, or declined": done["declined"],
         "received the query but timed out": [name for name in done["unfinished"] if name in acknowledged],
         "did not acknowledge the query": [name for name in done["unfinished"] if name not in acknowledged],
-        "too old to support queries": done["unsupported"],
+        "no support for queries": done["unsupported"],
     }
     total = len(done["responded"]) + sum(map(len, missing.values()))
     counted = f"{len(done['responded'])} of {total} {'member' if total == 1 else 'members'} responded"

@@ -65,7 +65,7 @@ def _follow_default(session: Session, index: int | None) -> EventFeed:
         try:
             return _follow(session, index, ("member", "user")).open()
         except RefusedError as error:
-            if error.status not in (400, 403):  # an agent without user events, or a token without event:read
+            if error.status != 403:  # a token without event:read may still follow the members
                 raise
     return _follow(session, index, ("member",))
 

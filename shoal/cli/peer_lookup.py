@@ -77,14 +77,14 @@ def check_joined_since(rows: Sequence[MemberAnswer], id: str, without: Sequence[
 
     If the agent started after both joined, it compares the creation times in their IDs.
     """
-    peer = next((row for row in rows if row.get("id") == id.upper()), None)
+    peer = next((row for row in rows if row["id"] == id.upper()), None)
     if peer is None:
         return
-    others = [row for row in rows if row.get("id") not in (id.upper(), *without) and not row.get("is_local")]
-    later = [row for row in others if row.get("status") != "left" and _joined_after(row, peer)]
+    others = [row for row in rows if row["id"] not in (id.upper(), *without) and not row["is_local"]]
+    later = [row for row in others if row["status"] != "left" and _joined_after(row, peer)]
     if not later:
         return
-    names = ", ".join(f"{row.get('name')} ({row.get('id')})" for row in later)
+    names = ", ".join(f"{row['name']} ({row['id']})" for row in later)
     print_text(f"these members joined after that peer and will get the new key: {escape(names)}", err=True)
     if not (may_prompt and _is_interactive()):
         print_text("to exclude one of them, run `shoal peers delete ID --rotate` afterward", err=True)
@@ -95,9 +95,9 @@ def check_joined_since(rows: Sequence[MemberAnswer], id: str, without: Sequence[
 
 
 def _joined_after(row: MemberAnswer, peer: MemberAnswer) -> bool:
-    joined, peer_joined = (read_time(one.get("first_seen_at")) or 0.0 for one in (row, peer))
+    joined, peer_joined = (read_time(one["first_seen_at"]) or 0.0 for one in (row, peer))
     if abs(joined - peer_joined) < SAME_START_S:
-        joined, peer_joined = (read_time(one.get("created_at")) or 0.0 for one in (row, peer))
+        joined, peer_joined = (read_time(one["created_at"]) or 0.0 for one in (row, peer))
         return joined >= peer_joined
     return joined > peer_joined
 

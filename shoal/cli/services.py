@@ -33,7 +33,6 @@ OUTPUT_LENGTH_MAX = 160
 """Longer check output is truncated, except with --json."""
 UNAVAILABLE = "CATALOG_UNAVAILABLE"
 """The error code of an agent that is starting or shutting down."""
-TOO_OLD = "this agent is too old to list services by datacenter: upgrade it, or omit --datacenter"
 PARTIAL = "this list may be incomplete: the agent has not synced its catalog, or is cut off from its cluster"
 
 SERVICE_HEADINGS = ("Service", "Instances", "Passing", "Warning", "Critical", "Tags")
@@ -191,7 +190,7 @@ def services(
 def _describe_losses(listed: ServicesAnswer, name: str = "") -> list[str]:
     """Return a sentence for each lost or missing service, or for those with one name. They have no instances."""
     registered = {service["name"].lower() for service in listed["services"]}
-    lost = (one for one in listed.get("problems", ()) if one["lost_at"] is not None or one["name"] not in registered)
+    lost = (one for one in listed["problems"] if one["lost_at"] is not None or one["name"] not in registered)
     return [one["summary"] for one in lost if name.lower() in ("", one["name"])]
 
 
@@ -207,10 +206,8 @@ def _warn(message: str) -> None:
 
 def _fetch_services(session: Session, filters: Filters, index: int | None) -> Listing:
     listed = session.client.services(index, timeout=WAIT_S)
-    datacenters = listed.get("datacenters", ())
-    if filters.datacenter and not datacenters:
-        raise Failure(TOO_OLD)
-    own_datacenter = datacenters[0] if datacenters else ""
+    datacenters = listed["datacenters"]
+    own_datacenter = datacenters[0]
     kept: list[tuple[str, ServiceCountsAnswer]] = []
     for service in listed["services"]:
         for part in service.get("by_datacenter") or [service]:
@@ -218,7 +215,7 @@ def _fetch_services(session: Session, filters: Filters, index: int | None) -> Li
             if is_selected(datacenter, filters.datacenter) and filters.accepts(part):
                 kept.append((datacenter, part))
 
-    has_maintenance = any(part.get("maintenance") for _, part in kept)
+    has_maintenance = any(part["maintenance"] for _, part in kept)
     headings: Sequence[str] = (*SERVICE_HEADINGS, "Maintenance") if has_maintenance else SERVICE_HEADINGS
     rows = [_service_row(part, datacenter, has_maintenance) for datacenter, part in kept]
     if are_several(datacenters):
@@ -235,30 +232,27 @@ def _fetch_services(session: Session, filters: Filters, index: int | None) -> Li
 
 def _fetch_instances(session: Session, name: str, filters: Filters, index: int | None) -> Listing:
     listed = session.client.instances(name, tags=filters.tags, passing=filters.passing, index=index, timeout=WAIT_S)
-    datacenters = listed.get("datacenters", ())
-    occupied = {item.get("datacenter", "") for item in listed["instances"]}
-    if filters.datacenter and "" in occupied:
-        raise Failure(TOO_OLD)
-    found = [item for item in listed["instances"] if is_selected(item.get("datacenter", ""), filters.datacenter)]
+    datacenters = listed["datacenters"]
+    found = [item for item in listed["instances"] if is_selected(item["datacenter"], filters.datacenter)]
 
     headings: Sequence[str] = INSTANCE_HEADINGS
     rows = [_instance_row(item) for item in found]
-    if are_several(datacenters or occupied):
+    if are_several(datacenters):
         headings = with_column(headings, HEADING)
-        rows = [row.in_datacenter(item.get("datacenter", "")) for row, item in zip(rows, found, strict=True)]
+        rows = [row.in_datacenter(item["datacenter"]) for row, item in zip(rows, found, strict=True)]
 
     empty = f"no instances of {escape(name)} {'match' if any(filters) else 'are registered'}"
     return Listing(listed["index"], "instances", found, headings, rows, empty, listed.get("partial", False))
 
 
 def _service_row(item: ServiceCountsAnswer, datacenter: str, has_maintenance: bool) -> Row:
-    maintenance = item.get("maintenance", 0)
+    maintenance = item["maintenance"]
     counts = [str(item["instances"]), str(item["passing"]), str(item["warning"]), str(item["critical"] - maintenance)]
     nouns = ("instance" if item["instances"] == 1 else "instances", "passing", "warning", "critical")
     words = [f"{count} {noun}" for count, noun in zip(counts, nouns, strict=True)]
     tags = ",".join(item["tags"])
     cells = [item["name"], *counts, tags]
-    reasons = f" ({_shorten('; '.join(item['maintenance_reasons']))})" if item.get("maintenance_reasons") else ""
+    reasons = f" ({_shorten('; '.join(item['maintenance_reasons']))})" if item["maintenance_reasons"] else ""
     if has_maintenance:
         cells.append(f"{maintenance}{reasons}")
     if maintenance:
@@ -269,7 +263,7 @@ def _service_row(item: ServiceCountsAnswer, datacenter: str, has_maintenance: bo
 def _instance_row(item: InstanceAnswer) -> Row:
     address = _join_address(item["address"], item["port"])
     status, text = str(item["status"]), _worst_output(item)
-    if state := item.get("maintenance"):
+    if state := item["maintenance"]:
         status, text = "maintenance", _shorten(f"{state['scope']}: {state['reason'] or output.NO_REASON}")
     cells = (item["node"], address, item["id"], ",".join(item["tags"]), status, text)
     return Row(f"{item['node_id']} {item['id']}", cells, cells)

@@ -45,7 +45,7 @@ _ROUTE = re.compile(r"(?:GET|POST|PUT|DELETE) /v1/[\w/-]+")
 
 
 class _TolerantClient(Client):
-    """A client whose responses stay whole, and may come from an agent of any version."""
+    """A client whose responses stay whole, and may come from an agent of another version."""
 
     def _decode(self, response: Response, answer: type[T]) -> T:
         return read_tolerantly(response.json(), answer)
@@ -95,7 +95,7 @@ def agent_command(function: Callable[..., None]) -> Callable[..., None]:
 
 
 def _explain_too_old(client: Client, error: RefusedError) -> str:
-    """Return the message for a route that an older agent lacks, or an empty string for any other error."""
+    """Return the message for a route that the agent lacks until it is upgraded, or else an empty string."""
     if error.code and find_cause(error.status, error.sentence)[0] is Cause.UNKNOWN_ROUTE:
         with suppress(ClientError):
             version = client.identity()["version"]

@@ -43,8 +43,8 @@ def _print_status(answer: StatusAnswer) -> None:
     print_text(f"The cluster is {painted}: {escape(answer['node'])} found {problems}.")
     missing = {
         "did not respond": len(answer["unresponsive"]),
-        "too old to report": len(answer["outdated"]),
-        "not asked": answer.get("not_asked", 0),
+        "cannot report": len(answer["outdated"]),
+        "not asked": answer["not_asked"],
     }
     rows = (
         ("Members", _counts(answer["members"])),

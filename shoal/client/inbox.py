@@ -21,7 +21,7 @@ UNCONFIRMED_MAX = 4_096
 
 
 class InboxReader:
-    """One reader of an agent's inbox. The IDs are None if the agent is too old to wait for acknowledgments."""
+    """One reader of an agent's inbox."""
 
     def __init__(self, client: HttpClient) -> None:
         self._client = client
@@ -39,17 +39,15 @@ class InboxReader:
 
         def claimed() -> Generator[MessageAnswer]:
             with waiting:
-                yield from (message for message in waiting if self.claim(message.pop("id", None)))
+                yield from (message for message in waiting if self.claim(message.pop("id")))
 
         return Stream(claimed(), waiting.close)
 
-    def claim(self, id: int | None) -> bool:
+    def claim(self, id: int) -> bool:
         """Acknowledge a message, and return whether to pass it to the program.
 
         If the agent does not respond, it may have removed the message, so this reader must deliver it.
         """
-        if id is None:
-            return True
         is_new = id not in self._unconfirmed
         try:
             while self._unconfirmed:
@@ -66,11 +64,10 @@ class InboxReader:
                 self.requeue(id)
             raise
 
-    def requeue(self, id: int | None) -> None:
+    def requeue(self, id: int) -> None:
         """Undo a successful `claim`, if the agent can be reached."""
-        if id is not None:
-            with suppress(ClientError):
-                self._client.call("POST", f"{MESSAGES_PATH}/{id}/requeue")
+        with suppress(ClientError):
+            self._client.call("POST", f"{MESSAGES_PATH}/{id}/requeue")
 
     def _acknowledge(self, id: int) -> bool:
         try:

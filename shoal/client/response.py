@@ -22,12 +22,12 @@ _CHALLENGE = re.compile(r'error="insufficient_scope", scope="([^"]+)"')
 class Cause(Enum):
     """Causes of an error that share a status and a `code` with others.
 
-    Each value matches the messages of every release and dialect, for responses that have no other sign of the cause.
+    Each value matches the messages of every dialect, for responses that have no other sign of the cause.
     """
 
     UNKNOWN_TOKEN = r"ACL (?:token )?not found"
-    MISSING_SCOPE = r"Permission denied|this token does not (?:carry the right|have the) ([\w.:]*\w)"
-    UNKNOWN_ROUTE = r"(?:there is )?no such path|there is no \S+ here: under|Invalid method"
+    MISSING_SCOPE = r"Permission denied|this token does not have the ([\w.:]*\w)"
+    UNKNOWN_ROUTE = r"no such path|Invalid method"
 
 
 @dataclass(frozen=True, slots=True)

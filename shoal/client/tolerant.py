@@ -1,7 +1,7 @@
-"""Reads the responses of agents of any version, for the command line.
+"""Reads responses for the command line, which meets agents of another version during a rolling upgrade.
 
 `Client` validates a whole response and drops the fields that it does not know. Here a response keeps every field, for
-`--json`, and each is validated only when it is read, so an older agent may lack those that a command does not show.
+`--json`, and each is validated only when it is read, so an agent may lack those that a command does not show.
 Enumerations and bytes stay strings, because a newer agent may have more values.
 """
 

@@ -21,7 +21,7 @@ class AccessDenied(ConnectionError):
 
 
 class NotStored(ConnectionError):
-    """The node could not write a change to its disk. A current release has applied the change all the same."""
+    """The node could not write a change to its disk. It has applied the change all the same."""
 
 
 class Registration(NamedTuple):

@@ -106,7 +106,7 @@ COUNTS_32_BIT = (
 PUBLIC_KEY = blake2b(b"no key", digest_size=CLUSTER_KEY_SIZE, person=b"kinship").digest()
 """Stands in for kinship's plaintext mode, because Shoal always encrypts. It protects nothing."""
 LENIENT = frozenset({"event_buffer", "runtime_threads", "max_members", "insecure_plaintext", "resolve_timeout"})
-"""An earlier release accepted any value for these, so an invalid one gets a warning and the default."""
+"""As the manual says, an invalid value of these settings gets a warning and the default instead of an error."""
 SIZE_RULES = (
     ("max_meta_bytes", 309, "udp_max_payload"),
     ("max_user_broadcast", 292, "udp_max_payload"),

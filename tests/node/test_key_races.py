@@ -57,7 +57,7 @@ async def test_slow_resolver_does_not_delay_a_key_change(tmp_path: Path, monkeyp
 
     monkeypatch.setattr(socket, "getaddrinfo", resolve_slowly)
     async with open_node(config(tmp_path)) as me:
-        await me.join([f"slow{number}:1" for number in range(64)], timeout_s=0.2)
+        await me.join([f"slow{number}:1" for number in range(64)], timeout=0.2)
         answer = threading.Timer(SLOW_S, answering.set)
         answer.start()
         begun = trio.current_time()

@@ -52,7 +52,7 @@ do not have these counts.
 
 Three live agents export each datacenter, so a service costs 18 series per datacenter in a cluster of any size. Agents
 with `--offer-metrics` are chosen first, then those in the datacenter itself, and then the oldest. Nodes without HTTP
-and older releases are never chosen, but their instances count. An exporter omits a datacenter while its view of it is
+are never chosen, but their instances count. An exporter omits a datacenter while its view of it is
 incomplete. Do not add up the exporters: query `shoal:service_instances`, which the [rules](#recorded-series) record.
 
 | You scrape | You get |

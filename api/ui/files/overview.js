@@ -50,7 +50,7 @@ export class OverviewView {
       )]);
       return;
     }
-    const { findings, notes, not_asked: notAsked = 0 } = report;
+    const { findings, notes, not_asked: notAsked } = report;
     const hasServices = this.#catalog.isKnown;
     const isPartial = !!this.#cluster.about.partial;
     this.#verdict.replaceChildren(statusMark(verdict, HEADLINES[verdict]));
@@ -71,7 +71,7 @@ export class OverviewView {
       findings.length ? [make("h3", {}, "Problems"), make("ul", { class: "findings" }, findings.map((one) => finding(one, external)))] : null,
       notes.length ? [make("h3", {}, "Notes"), make("ul", { class: "notes" }, notes.map((note) => make("li", {}, localizeTimes(note))))] : null,
       names("Did not respond", report.unresponsive, memberLink),
-      names("Too old to report", report.outdated, memberLink),
+      names("Cannot report", report.outdated, memberLink),
       make("p", {}, make("a", { href: link("timeline", "", { range: "24h" }) }, "See what happened in the last 24 hours")),
     ]);
   }

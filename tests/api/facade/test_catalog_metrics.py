@@ -52,7 +52,7 @@ async def test_instances_are_counted_by_datacenter_and_health():
     assert await counts(view) == dict.fromkeys(expected, 1)
 
 
-@pytest.mark.parametrize("change", ["failure", "older release", "no longer offered"])
+@pytest.mark.parametrize("change", ["failure", "no capability", "no longer offered"])
 async def test_next_agent_replaces_an_exporter(change):
     view = MemoryNode(5)
     offer(view, 5)
@@ -62,7 +62,7 @@ async def test_next_agent_replaces_an_exporter(change):
     assert await counts(view) == {}
     if change == "failure":
         view.set_status(2, Status.FAILED)
-    elif change == "older release":
+    elif change == "no capability":
         view.change_member(2, capabilities=CAPABILITIES)
     else:
         view.remove_remote("n2", service_id=METRICS_ID)

@@ -197,7 +197,7 @@ async def test_members_without_a_report_are_named(view, autojump_clock, nursery)
     [((True, True), True), ((True, None), True), ((False, False), False), ((None, None), False)],
 )
 async def test_members_that_differ_on_acls_are_only_a_note(others, is_noted):
-    """A member reports None if it is of an older release, or serves no HTTP."""
+    """A member reports None if it serves no HTTP."""
     view = MemoryNode(3)
     view.remote_responders = {number: reporting(has_acl=has_acl) for number, has_acl in enumerate(others, 2)}
     status = (await fetch(view, "GET", PATH)).json

@@ -121,7 +121,7 @@ async def test_node_that_is_behind_asks_no_more_and_says_so(size, brief, autojum
     status = await cluster.survey()
     assert (status["verdict"], status["unresponsive"]) == ("healthy", [])
     assert (status["asked"], status["responded"], status["not_asked"]) == (8, 8, size - 8)
-    [note] = status["notes"]  # which is all that an older client shows
+    [note] = status["notes"]
     assert f"{size - 8} of {size}" in note
 
 

@@ -4,6 +4,7 @@ import signal
 
 import pytest
 
+from shoal.cli.output import read_time
 from shoal.simulations.processes.cluster import running_cluster
 from tests.support.polling import wait_until
 
@@ -14,19 +15,22 @@ def test_failure_survives_restarts_with_and_without_another_member(tmp_path):
     with running_cluster(tmp_path, 3) as cluster:
         observer, bystander, victim = cluster.agents
 
+        def changed_at(name):
+            return read_time(observer.rows()[name]["changed_at"])
+
         def times():
             entries = observer.get("/v1/cluster/explain/n3")["entries"]
-            return [observer.rows()["n3"]["since"], *(entry["at"] for entry in entries)]
+            return [changed_at("n3"), *(read_time(entry["time"]) for entry in entries)]
 
         victim.kill()
         cluster.wait_seen("n3", "failed")
-        original, alive_since = pytest.approx(times(), abs=0.5), observer.rows()["n2"]["since"]
+        original, alive_since = pytest.approx(times(), abs=0.5), changed_at("n2")
         observer.send_signal(signal.SIGTERM)
         observer.wait_end()
         observer.start()
         wait_until("n1 has verified the failure", lambda: observer.metric("shoal_failures_total"))
         assert times() == original
-        assert observer.rows()["n2"]["since"] == pytest.approx(alive_since, abs=0.5)
+        assert changed_at("n2") == pytest.approx(alive_since, abs=0.5)
         assert len(observer.history("member-failed")) == 1
 
         observer.kill()

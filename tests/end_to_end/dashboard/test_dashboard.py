@@ -4,6 +4,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
+from typing import NotRequired
 
 import pytest
 
@@ -65,7 +66,7 @@ def test_dashboard_updates_live(page: Page, tmp_path: Path) -> None:
 
 def test_dashboard_needs_no_deprecated_field(page: Page, tmp_path: Path) -> None:
     names = [name for kind in vars(answers).values() for name, hint in getattr(kind, "__annotations__", {}).items()
-             if hint in (answers.UnixTime, answers.UnixMilliseconds)]  # fmt: skip
+             if hint in (NotRequired[answers.UnixTime], NotRequired[answers.UnixMilliseconds])]  # fmt: skip
     assert set(names) == {"since", "first_seen", "created_at_ms", "at"}
     script = page.call("Page.addScriptToEvaluateOnNewDocument", source=WITHOUT % names)["identifier"]
     try:

@@ -144,7 +144,7 @@ SCENARIOS = {
     "recovery": (exporter("a", "pdddp") + exporter("b", "pdddp"), {"ServiceDown": "00110"}),
     "exporter dies": (exporter("a", "d.") + exporter("b", "d") + exporter("c", "...d"), DOWN),
     "all exporters are replaced": (exporter("a", "dd.") + exporter("b", "......d"), DOWN),
-    "exporters are older than the rules": (
+    "exporters report no service health": (
         series("shoal_datacenter_live_members", "3", datacenter="dc1"),
         {"ServicesNotMonitored": "0" * 10 + "1"},
     ),

@@ -79,7 +79,7 @@ async def test_bad_definition_is_rejected_and_a_new_one_replaces_the_old(tmp_pat
 
 @pytest.mark.parametrize("field", [None, 7, ("a",), ("a", "{"), ("a", "[]"), ("a", '{"HTTP":1}'), ("a", "[" * 3_000)])
 def test_definition_follows_the_fields_of_wire_version_1(field):
-    """Older nodes read the same check, and so do newer ones if they cannot decode the definition."""
+    """A member that ignores the definition, or cannot decode it, reads the same check."""
     check = Check("c", "c")
     fields = unpack(replace(check, external=ExternalDefinition("tcp", '{"TCP":"db:1"}')).encode())
     assert pack(fields[:-1]) == check.encode()

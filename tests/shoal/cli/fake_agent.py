@@ -131,7 +131,10 @@ def member(member_id: str, name: str, status: str = "alive", **changes: Any) -> 
         "display_name": "",
         "is_local": False,
         "changed_at": moment(1_700_000_000.5),
-        "rtt_s": 0.0012,
+        "first_seen_at": moment(1_700_000_000.5),
+        "restarting_until": None,
+        "maintenance": None,
+        "rtt_s": 0.0012 if status in ("alive", "suspect") else None,
         "created_at": moment(1_700_000_000),
     } | changes
 

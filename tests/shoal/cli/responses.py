@@ -20,7 +20,10 @@ def evidence(**changes: Any) -> dict[str, Any]:
         "time": moment(now), "change": "member-failed", "status": "failed", "incarnation": 7, "by": [], "paths": [],
         "rtt_s": None, "awareness": 0, "stall_s": 0.0, "text": "",
     }  # fmt: skip
-    return {"id": ID_3, "name": "n3", "status": "failed", "forgotten": 4, "entries": [suspected, failed]} | changes
+    return {
+        "id": ID_3, "name": "n3", "address": "127.0.0.1:7943", "status": "failed", "forgotten": 4,
+        "entries": [suspected, failed], "watched": False, "path": "ok", "fails_in_s": None,
+    } | changes  # fmt: skip
 
 
 def event(index: int, kind: str = "member-failed", status: str | None = "failed") -> bytes:
@@ -38,7 +41,18 @@ def stream(*pieces: bytes, holds: bool = False) -> Reply:
 def service(name: str, passing: int = 0, warning: int = 0, critical: int = 0, *tags: str) -> dict[str, Any]:
     """Return a service as in the agent's answer."""
     return {"name": name, "tags": list(tags), "instances": passing + warning + critical,
-            "passing": passing, "warning": warning, "critical": critical}  # fmt: skip
+            "passing": passing, "warning": warning, "critical": critical,
+            "maintenance": 0, "maintenance_reasons": []}  # fmt: skip
+
+
+def services_response(*services: dict[str, Any], **changes: Any) -> dict[str, Any]:
+    """Return the whole response of /v1/cluster/services."""
+    return {"index": 1, "services": list(services), "datacenters": ["dc1"], "problems": []} | changes
+
+
+def instances_response(*instances: dict[str, Any], **changes: Any) -> dict[str, Any]:
+    """Return the whole response of /v1/cluster/services/web."""
+    return {"index": 1, "service": "web", "instances": list(instances), "datacenters": ["dc1"]} | changes
 
 
 def check(id: str, status: str, text: str = "") -> dict[str, Any]:
@@ -49,7 +63,8 @@ def check(id: str, status: str, text: str = "") -> dict[str, Any]:
 def instance(node_id: str, node: str, status: str, *checks: dict[str, Any], **changes: Any) -> dict[str, Any]:
     """Return an instance as in the agent's answer."""
     return {"node": node, "node_id": node_id, "address": "10.0.0.1", "port": 80, "id": "web-1", "tags": ["v2"],
-            "meta": {}, "status": status, "checks": list(checks)} | changes  # fmt: skip
+            "meta": {}, "status": status, "checks": list(checks),
+            "service": "web", "maintenance": None, "datacenter": "dc1"} | changes  # fmt: skip
 
 
 def revocation(id: str, revoked: bool = True, version: int = 1_763_000_001_234, issuer: str = ID_1) -> dict[str, Any]:

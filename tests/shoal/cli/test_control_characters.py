@@ -13,7 +13,16 @@ from shoal.cli.up_screen import ClusterLines, FinalTable
 from shoal.up.watch import ClusterRow
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, listing, member
-from tests.shoal.cli.responses import check, event, evidence, instance, stream
+from tests.shoal.cli.responses import (
+    check,
+    event,
+    evidence,
+    instance,
+    instances_response,
+    service,
+    services_response,
+    stream,
+)
 
 SPITE = (
     "x\n2026-01-01T00:00:00.000Z WARNING member-failed\r\x1b[2J\x07\x7f\x9b31m\u2028\u202e\u2066\u200b"
@@ -33,9 +42,9 @@ PEER = {"id": SPITE, "name": SPITE, "public_key": SPITE, "is_local": False, "add
 REVOCATION = {"id": ID_2, "revoked": True, "version": 1, "issuer": SPITE, "at": SPITE}
 TOKEN = {"id": SPITE, "name": SPITE, "scopes": [SPITE], "created_at": SPITE, "expires_at": SPITE, "token": SPITE}
 LICENSE = {"license_id": SPITE, "identity": SPITE, "issuer": SPITE, "max_nodes": SPITE, "warnings": [SPITE]}
-SERVICE = {"name": SPITE, "tags": [SPITE], "instances": 1, "passing": 0, "warning": 0, "critical": 1}
+SERVICE = service(SPITE, 0, 0, 1, SPITE)
 INSTANCE = instance(ID_1, SPITE, SPITE, check(SPITE, SPITE, SPITE), address=SPITE, id=SPITE, tags=[SPITE])
-EVIDENCE = evidence(name=SPITE, id=SPITE, status=SPITE)
+EVIDENCE = evidence(name=SPITE, address=SPITE, id=SPITE, status=SPITE)
 EVIDENCE["entries"] = [
     entry | {"change": SPITE, "status": SPITE, "by": [SPITE], "paths": [SPITE], "text": SPITE}
     for entry in EVIDENCE["entries"]
@@ -43,8 +52,8 @@ EVIDENCE["entries"] = [
 
 ROUTES: dict[str, Any] = {
     "GET /v1/cluster/members": MEMBERS,
-    "GET /v1/cluster/services": {"index": 1, "services": [SERVICE]},
-    "GET /v1/cluster/services/web": {"index": 1, "service": SPITE, "instances": [INSTANCE]},
+    "GET /v1/cluster/services": services_response(SERVICE),
+    "GET /v1/cluster/services/web": instances_response(INSTANCE, service=SPITE),
     "GET /v1/cluster/explain/n2": EVIDENCE,
     "GET /v1/cluster/identity": {SPITE: SPITE, "cluster_id": SPITE},
     "GET /v1/agent/self": {"config": {"NodeName": SPITE}, "stats": {SPITE: {SPITE: [SPITE, {SPITE: SPITE}]}}},

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.shoal.cli.fake_agent import ID_1, ID_2, listing, member
-from tests.shoal.cli.responses import instance, service
+from tests.shoal.cli.responses import instance, service, services_response
 
 SERVICES = "GET /v1/cluster/services"
 DB_1 = service("db", 0, 0, 1, "old") | {"datacenter": "dc1"}
@@ -19,7 +19,7 @@ def _two_datacenters(agent):
     instances = [instance(ID_1, "n1", "critical", datacenter="dc1"), instance(ID_2, "n2", "passing", datacenter="DC2")]
     members = listing(member(ID_1, "n1"), member(ID_2, "n2", datacenter="dc2", region="eu"))
     agent.answer("GET /v1/cluster/members", members)
-    agent.answer(SERVICES, head | {"services": [DB]})
+    agent.answer(SERVICES, head | {"services": [DB], "problems": []})
     agent.answer(f"{SERVICES}/db", head | {"service": "db", "instances": instances})
 
 
@@ -67,15 +67,9 @@ def test_a_misspelled_datacenter_is_pointed_out(run, command):
 
 
 def test_the_only_datacenter_can_be_selected_but_is_not_shown(agent, run):
-    agent.answer(SERVICES, {"index": 1, "datacenters": ["dc1"], "services": [service("db", 1)]})
+    agent.answer(SERVICES, services_response(service("db", 1)))
     assert columns(run("services", "--datacenter", "dc1"), 2) == ["Service Instances", "db 1"]
     assert run("services", "--datacenter", "dc2").stdout == ""
-
-
-def test_the_totals_of_an_older_agent_are_not_shown_as_one_datacenters(agent, run):
-    agent.answer(SERVICES, {"index": 1, "services": [service("db", 1)]})
-    result = run("services", "--datacenter", "dc2")
-    assert (result.exit_code, result.stdout) == (1, "")
 
 
 def test_a_datacenter_with_two_spellings_is_named_once(agent, run):

@@ -8,7 +8,7 @@ import pytest
 
 from shoal.cli import root
 from tests.shoal.cli.fake_agent import ID_1, ID_2, listing, member
-from tests.shoal.cli.responses import service
+from tests.shoal.cli.responses import service, services_response
 
 TEXT = "é✓🐟"
 
@@ -18,7 +18,7 @@ def run_in_latin_1(agent, monkeypatch):
     """Return a function that runs a command line, and returns the bytes that it prints."""
     members = listing(member(ID_1, "n1", is_local=True, tags={"a": TEXT}), member(ID_2, "n2", tags={"a": "plain"}))
     agent.answer("GET /v1/cluster/members", members)
-    agent.answer("GET /v1/cluster/services", {"index": 1, "services": [service("web", 1, 0, 0, TEXT)]})
+    agent.answer("GET /v1/cluster/services", services_response(service("web", 1, 0, 0, TEXT)))
     monkeypatch.setenv("SHOAL_HTTP_ADDR", agent.url)
 
     def run(*words, is_terminal=False):
@@ -48,6 +48,6 @@ def test_json_keeps_its_values_for_any_reader(run_in_latin_1, encoding):
 
 def test_columns_stay_aligned(run_in_latin_1, agent):
     services = [service(TEXT, 7), service("web", 7)]
-    agent.answer("GET /v1/cluster/services", {"index": 1, "services": services})
+    agent.answer("GET /v1/cluster/services", services_response(*services))
     _, first, second = run_in_latin_1("services").splitlines()
     assert first.rindex(b" 7") == second.rindex(b" 7")

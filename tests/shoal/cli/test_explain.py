@@ -18,10 +18,11 @@ def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run
     lines = run("explain", "n3", "--all").stdout.splitlines()
 
     assert lines[0] == f"n3 ({ID_3}) has failed, as seen by this agent"
-    assert lines[1] == "4 older events were discarded"
-    assert re.match(r"\d\d:\d\d:\d\d\.\d{3}  ", lines[3])
-    assert lines[3].endswith("member-suspect, suspect at incarnation 7")
-    assert lines[4:12] == [
+    assert lines[1] == "  probes go to 127.0.0.1:7943"
+    assert lines[2] == "4 older events were discarded"
+    assert re.match(r"\d\d:\d\d:\d\d\.\d{3}  ", lines[4])
+    assert lines[4].endswith("member-suspect, suspect at incarnation 7")
+    assert lines[5:13] == [
         "  no path led to an answer",
         "  by: n1, n2",
         "  tried:",
@@ -31,8 +32,8 @@ def test_explain_prints_each_change_with_its_evidence(agent: FakeAgent, run: Run
         "  this agent's awareness: 2 (0 is healthy)",
         "  this agent had stalled for 750 ms",
     ]
-    assert lines[13].endswith("member-failed, failed at incarnation 7")
-    assert len(lines) == 14
+    assert lines[14].endswith("member-failed, failed at incarnation 7")
+    assert len(lines) == 15
 
 
 def test_explain_reports_an_empty_history(agent: FakeAgent, run: Run) -> None:
@@ -40,6 +41,7 @@ def test_explain_reports_an_empty_history(agent: FakeAgent, run: Run) -> None:
 
     assert run("explain", "n3").stdout.splitlines() == [
         f"n3 ({ID_3}) is alive, as seen by this agent",
+        "  probes go to 127.0.0.1:7943",
         "no events are recorded for this member",
     ]
 
@@ -102,7 +104,7 @@ def test_explain_fits_one_screen(agent: FakeAgent, run: Run, name_length: int) -
 
     assert "failed" in lines[0]
     assert "timed out" in lines[1]
-    assert "~ABCD" in lines[2]
+    assert "~ABCD" in lines[3]
     assert sum(len(fold(line, 80)) for line in lines) < 24
     assert run("explain", "n3", "--all").stdout.count("member-suspect") == 60
 

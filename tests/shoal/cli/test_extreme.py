@@ -9,7 +9,7 @@ import pytest
 from shoal.cli.output import SECONDS_MAX, format_duration, format_time
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, FakeAgent, Reply, listing, member
-from tests.shoal.cli.responses import check, evidence, instance, service, stream
+from tests.shoal.cli.responses import check, evidence, instance, instances_response, service, services_response, stream
 
 DIGITS_MAX = 4_300
 """The maximum digits in a JSON number. Longer numbers are rejected as invalid JSON."""
@@ -18,8 +18,8 @@ TEXTS = ("9" * 5_000, "n" + "0" * 5_000 + "7", "", "1e999", "nan")
 
 ROUTES: dict[str, Any] = {
     "GET /v1/cluster/members": listing(member(ID_1, "n1", is_local=True, rtt_s=1.5), member(ID_2, "n2")),
-    "GET /v1/cluster/services": {"index": 1, "services": [service("web", 1, 2, 3, "a")]},
-    "GET /v1/cluster/services/web": {"index": 1, "instances": [instance(ID_1, "n1", "warning", check("a", "warning"))]},
+    "GET /v1/cluster/services": services_response(service("web", 1, 2, 3, "a")),
+    "GET /v1/cluster/services/web": instances_response(instance(ID_1, "n1", "warning", check("a", "warning"))),
     "GET /v1/cluster/explain/n2": evidence(),
     "GET /v1/cluster/identity": {"peer_id": ID_1, "version": 1},
     "GET /v1/agent/self": {"config": {"NodeName": "n1", "DataDir": 5}, "stats": {"a": {"b": 1, "c": [2, {"d": 3}]}}},

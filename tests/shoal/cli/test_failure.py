@@ -246,7 +246,7 @@ def test_invalid_token_file_is_never_sent(tmp_path: Path, content: bytes) -> Non
         (401, "this token is not known here, or has expired", "flag",
          "does not recognize the token given with --token: "),
         (403, "ACL token not found", "variable", "does not recognize the token in SHOAL_TOKEN: "),
-        (403, "this token does not carry the right peers.read", "file",
+        (403, "this token does not have the peers.read scope", "file",
          "the token in {path} does not have the peers.read scope"),
         (403, "this token does not have the admin scope", "flag", "--token does not have the admin scope"),
         (403, "Permission denied", "flag", "the token given with --token does not have the required scope"),

@@ -144,10 +144,9 @@ def test_monitor_shows_service_and_check_events(agent: FakeAgent, run: Run) -> N
     assert ("kind", "service,check") in agent.asked[0].params
 
 
-@pytest.mark.parametrize("status", [400, 403])
-def test_monitor_falls_back_to_member_events(agent: FakeAgent, run: Run, status: int) -> None:
-    """An older agent, or a token without event:read, still gives member events, unless user events were requested."""
-    refused = Reply(status, b'{"error": "no", "code": "FORBIDDEN"}')
+def test_monitor_falls_back_to_member_events(agent: FakeAgent, run: Run) -> None:
+    """A token without event:read still gives member events, unless user events were requested."""
+    refused = Reply(403, b'{"error": "no", "code": "FORBIDDEN"}')
     in_turn(agent, [refused, stream(OPENING, event(41), holds=True), refused])
 
     assert "n3" in run("monitor", "--count", "1").stdout

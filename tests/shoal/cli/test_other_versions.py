@@ -1,4 +1,4 @@
-"""Commands against agents of older and newer releases."""
+"""Commands against agents of another version, as during a rolling upgrade."""
 
 import json
 
@@ -13,10 +13,8 @@ from tests.shoal.cli.fake_agent import ID_1, listing, member
 @pytest.mark.parametrize(
     ("version", "message", "is_too_old"),
     [
-        ("0.1.0", "there is no such path here", True),
-        ("0.1.0", "no such path '/v1/cluster/x': the paths under /v1/cluster are keys", True),
-        ("0.1.0", "no member 'no such path' is known here", False),
-        ("0.1.0", "there is no '/v1/cluster/x' here: under /v1/cluster there are keys", True),
+        ("0.0.1", "no such path '/v1/cluster/x': the paths under /v1/cluster are keys", True),
+        ("0.0.1", "no member 'no such path' is known here", False),
         (VERSION, "no such path", False),
     ],
 )
@@ -25,7 +23,7 @@ def test_missing_route_means_that_an_older_agent_is_too_old(agent, run, command,
     agent.answer(f"GET /v1/cluster/{route}", {"error": message, "code": "NOT_FOUND"}, 404)
     result = run(command)
     assert result.exit_code == 1
-    assert ("too old for this command: upgrade it from 0.1.0" if is_too_old else message) in result.stderr
+    assert ("too old for this command: upgrade it from 0.0.1" if is_too_old else message) in result.stderr
 
 
 def test_fields_and_statuses_of_a_newer_agent_are_kept(agent, run):

@@ -18,7 +18,7 @@ from shoal.cli import output
 from shoal.cli.services import WAIT_S
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, Asked, FakeAgent, Reply
-from tests.shoal.cli.responses import check, instance, service
+from tests.shoal.cli.responses import check, instance, instances_response, service, services_response
 from tests.support import ROOT, programs
 
 SERVICES = "GET /v1/cluster/services"
@@ -27,10 +27,11 @@ PATIENCE_S = 60.0
 """For a busy machine; the run takes under a second."""
 
 
-LISTING = {"index": 7, "services": [service("db", 1), service("web", 2, 0, 1, "v1", "v2"), service("x", 0, 1, 0, "v2")]}
+LISTING = services_response(service("db", 1), service("web", 2, 0, 1, "v1", "v2"), service("x", 0, 1, 0, "v2"), index=7)
 INSTANCES = {
     "index": 9,
     "service": "web",
+    "datacenters": ["dc1"],
     "instances": [
         instance(ID_1, "n1", "passing", check("serfHealth", "passing")),
         instance(
@@ -116,7 +117,7 @@ def test_check_output_is_truncated_to_one_line(agent: FakeAgent, run: Run) -> No
     """Long output is cut, a check without output shows its status, and port 0 is left out."""
     long = instance(ID_1, "n1", "critical", check("a", "critical", "x\n" * 4_000), port=0)
     silent = instance(ID_2, "n2", "warning", check("b", "warning"))
-    agent.answer(WEB, {"index": 1, "service": "web", "instances": [long, silent]})
+    agent.answer(WEB, instances_response(long, silent))
 
     _, first, second = run("services", "web").stdout.splitlines()
 
@@ -165,7 +166,7 @@ def test_instance_filters_are_sent_to_the_agent(agent: FakeAgent, run: Run) -> N
 def test_empty_service_list_prints_a_message_or_empty_json(
     agent: FakeAgent, run: Run, arguments: list[str], sentence: str
 ) -> None:
-    agent.answer(SERVICES, {"index": 1, "services": []})
+    agent.answer(SERVICES, services_response())
     agent.routes[WEB] = lambda asked: Reply(
         200, msgspec.json.encode(INSTANCES | ({"instances": []} if asked.params else {}))
     )
@@ -178,8 +179,8 @@ def test_empty_service_list_prints_a_message_or_empty_json(
 
 @pytest.mark.parametrize("flags", [[], ["--tag", "a"], ["--passing"]])
 def test_unknown_service_exits_1_with_a_hint(agent: FakeAgent, run: Run, flags: list[str]) -> None:
-    agent.answer(WEB, {"index": 1, "service": "web", "instances": []})
-    agent.answer(SERVICES, {"index": 1, "services": []})
+    agent.answer(WEB, instances_response())
+    agent.answer(SERVICES, services_response())
 
     plain, as_json = run("services", "web", *flags), run("services", "web", *flags, "--json")
 
@@ -191,8 +192,8 @@ def test_unknown_service_exits_1_with_a_hint(agent: FakeAgent, run: Run, flags: 
 def test_lost_service_is_named_although_it_has_no_row(agent: FakeAgent, run: Run) -> None:
     summary = "Service web is lost."
     lost = {"name": "web", "datacenter": "dc1", "state": "down", "summary": summary, "lost_at": "2026-01-01T00:00:00Z"}
-    agent.answer("GET /v1/cluster/services/Web", {"index": 1, "service": "Web", "instances": []})
-    agent.answer(SERVICES, {"index": 1, "services": [], "problems": [lost]})
+    agent.answer("GET /v1/cluster/services/Web", instances_response(service="Web"))
+    agent.answer(SERVICES, services_response(problems=[lost]))
 
     listed, shown = run("services"), run("services", "Web")
 
@@ -223,7 +224,7 @@ def test_services_on_a_terminal_is_colored(agent: FakeAgent, run: Run, monkeypat
     monkeypatch.setattr(output, "is_terminal", lambda: True)
     monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "120")
-    agent.answer(SERVICES, {"index": 1, "services": [service("web", 2, 0, 4)]})
+    agent.answer(SERVICES, services_response(service("web", 2, 0, 4)))
     agent.answer(WEB, INSTANCES)
 
     listed, instances = run("services").stdout, run("services", "web").stdout
@@ -236,8 +237,8 @@ def test_services_on_a_terminal_is_colored(agent: FakeAgent, run: Run, monkeypat
 
 
 def test_watch_prints_rows_that_changed(agent: FakeAgent, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    later = {"index": 8, "services": [service("db", 1), service("web", 3, 0, 0, "v1")]}
-    in_turn(agent, SERVICES, LISTING, LISTING, later, {"index": 9, "services": []}, {"index": 10, "services": []})
+    later = services_response(service("db", 1), service("web", 3, 0, 0, "v1"), index=8)
+    in_turn(agent, SERVICES, LISTING, LISTING, later, services_response(index=9), services_response(index=10))
     interrupt_after(monkeypatch, 5)
 
     result = run("services", "--watch")
@@ -340,7 +341,7 @@ def terminal() -> Iterator[tuple[int, int]]:
 @pytest.mark.slow
 def test_watch_redraws_in_place_and_restores_the_cursor(agent: FakeAgent, terminal: tuple[int, int]) -> None:
     reading, writing = terminal
-    in_turn(agent, SERVICES, LISTING, {"index": 8, "services": [service("later", 5)]}, Reply(holds=True))
+    in_turn(agent, SERVICES, LISTING, services_response(service("later", 5), index=8), Reply(holds=True))
     environ = os.environ | {"SHOAL_HTTP_ADDR": agent.url, "TERM": "xterm", "COLUMNS": "120", "LINES": "40"}
     command = [sys.executable, "-m", "shoal", "services", "--watch", "--token", "t"]
     with programs.running(

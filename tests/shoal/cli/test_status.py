@@ -36,11 +36,3 @@ def test_members_that_were_not_asked_are_counted_but_are_no_problem(agent, run):
     agent.answer("GET /v1/cluster/status", answer | {"not_asked": 2_300})
     result = run("status")
     assert (result.exit_code, "2,300 not asked" in result.stdout) == (0, True)
-
-
-def test_older_agent_does_not_say_how_many_were_not_asked(agent, run):
-    answer = trio.run(status_with, Status.LEFT)
-    del answer["not_asked"]
-    agent.answer("GET /v1/cluster/status", answer)
-    result = run("status")
-    assert (result.exit_code, "not asked" in result.stdout) == (0, False)

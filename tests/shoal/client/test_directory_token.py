@@ -50,7 +50,7 @@ def test_only_the_running_agent_receives_its_token(agent, stranger):
     _assert_withheld(stranger, elsewhere)
     _assert_withheld(stranger, {**elsewhere, "SHOAL_DATA_DIR": str(agent.data_dir)})
 
-    record.unlink()  # older agents and embedded nodes record no address
+    record.unlink()  # embedded nodes record no address
     assert Client.from_environ({"SHOAL_HTTP_ADDR": agent.url}).get(KEYS)
     _assert_withheld(stranger, {})
 

@@ -12,7 +12,6 @@ import shoal
 from shoal import blocking
 from shoal.client import AsyncClient, Client, UnreachableError
 from shoal.node.storage.key_file import write_key_file
-from tests.shoal.cli.fake_agent import Reply
 
 pytestmark = pytest.mark.end_to_end
 
@@ -129,11 +128,3 @@ def test_read_that_is_canceled_after_its_acknowledgment_loses_nothing(node, clie
 
     asyncio.run(on_asyncio()) if library == "asyncio" else trio.run(on_trio)
     assert unread(node) == PAYLOADS[1:]
-
-
-def test_older_agent_is_read_without_acknowledgments(agent):
-    event = b'id: 0\n\nevent: message\ndata: {"sender": "a", "sender_id": "A", "payload": "YQ=="}\n\n'
-    agent.routes["GET /v1/cluster/messages"] = Reply(content_type="text/event-stream", pieces=(event,), holds=True)
-    with Client(agent.url).messages() as messages:
-        assert next(messages)["payload"] == b"a"
-    assert [asked.method for asked in agent.asked] == ["GET"]

@@ -131,7 +131,7 @@ def test_closed_cluster_rejects_changes_and_keeps_its_last_state() -> None:
 
 
 def test_settings_that_kinship_rejects_keep_working() -> None:
-    """An earlier release accepted these. An invalid `insecure_plaintext` does not lift the need for a key."""
+    """An invalid `insecure_plaintext` does not lift the need for a key."""
     config = kinship.Config.local(name="", bind="", seeds=["127.0.0.1", "::1"], cluster="a" * 256, event_buffer=0)
     assert (bool(config.name), config.bind, config.event_buffer) == (True, "127.0.0.1:0", 1024)
     for bind in ("127.0.0.1", "localhost:0", "::1"):

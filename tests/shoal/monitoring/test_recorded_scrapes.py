@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from shoal.benchmarks.release import commit_of, is_in_history, releases_since
+from shoal.benchmarks.release import commit_of, is_in_history, previous_release
 from tests.clients.client_process import find_program
 from tests.shoal.monitoring.elastic_outages import ELASTIC_OUTAGES
 from tests.shoal.monitoring.outages import OUTAGES, Alert, Outage
@@ -16,8 +16,6 @@ from tools.pages.metrics_page import RULES
 
 pytestmark = pytest.mark.slow
 
-RELEASES = releases_since("0.6.0")
-"""The last release whose rules derive their own verdicts instead of reading the agents', and the releases since."""
 EVALUATION_S = 15
 FIRING = 'ALERTS{alertstate="firing"}'
 
@@ -66,9 +64,10 @@ def replay(directory, outage, rule_files):
 
 @pytest.mark.parametrize("name", OUTAGES)
 def test_outage_raises_its_alerts_and_no_other(tmp_path, name):
-    """The rules of earlier releases must raise the same, because users upgrade their agents first."""
+    """The rules of the previous release must raise the same, because users upgrade their agents first."""
     rule_files = [RULES]
-    for release in filter(is_in_history, RELEASES):
+    release = previous_release()
+    if is_in_history(release):
         shown = programs.run("git", "show", f"{commit_of(release)}:shoal/monitoring/alerts.yml", cwd=ROOT)
         if shown.stdout != RULES.read_text():
             rule_files.append(tmp_path / f"{release}.yml")

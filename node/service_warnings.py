@@ -1,15 +1,10 @@
-"""Python warnings that point at the line of the program that called Shoal, such as those about deprecated names."""
+"""Python warnings about a service's definition, which point at the line of the program that called Shoal."""
 
 import sys
 import warnings
 from collections.abc import Iterable
 from itertools import takewhile
 from traceback import walk_stack
-
-
-def warn_deprecated(old: str, instead: str) -> None:
-    """Issue a DeprecationWarning that points at the nearest caller outside Shoal."""
-    _warn_caller(f"{old} is deprecated: use {instead}", DeprecationWarning)
 
 
 def warn_about_service(name: str, problems: Iterable[str]) -> None:
@@ -19,14 +14,14 @@ def warn_about_service(name: str, problems: Iterable[str]) -> None:
     `Lifetime.call`: a filter may turn the warning into an exception, which the node would take for a bug.
     """
     for problem in problems:
-        _warn_caller(f"service {name!r}: {problem}", UserWarning)
+        _warn_caller(f"service {name!r}: {problem}")
 
 
-def _warn_caller(message: str, category: type[Warning]) -> None:
+def _warn_caller(message: str) -> None:
     modules = (frame.f_globals.get("__name__", "") for frame, _ in walk_stack(sys._getframe()))
     level = 1 + len(list(takewhile(_is_internal, modules)))
-    warnings.warn(message, category, stacklevel=level)
+    warnings.warn(message, UserWarning, stacklevel=level)
 
 
 def _is_internal(module: str) -> bool:
-    return module.startswith("shoal.") or module in ("node", "dataclasses")
+    return module.startswith("shoal.")
