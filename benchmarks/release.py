@@ -1,8 +1,8 @@
 """The source of a release, which a benchmark runs beside this tree under the same interpreter."""
 
-import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import click
@@ -12,23 +12,21 @@ from shoal.simulations.machine import ROOT
 SHOAL = (sys.executable, "-P", "-m", "shoal")
 """Without -P, a checkout in the working directory would take precedence over PYTHONPATH."""
 TIMEOUT_S = 60.0
-RELEASES_PAGE = ROOT / "docs/older-releases.md"
-RELEASE_ROW = re.compile(r"^\| (\d[^|]*) \| `([0-9a-f]+)` \|", re.MULTILINE)
+RELEASES_FILE = ROOT / "tests/compatibility/releases.toml"
 
 
 def _read_commits() -> dict[str, str]:
-    """Return the commit of each row of the manual's table, newest first. Its "0.1.0, build 2" is "0.1.0-build2"."""
-    rows = RELEASE_ROW.findall(RELEASES_PAGE.read_text("utf-8"))
-    return {name.replace(", build ", "-build"): commit for name, commit in rows}
+    """Return the commit of each release, newest first."""
+    return tomllib.loads(RELEASES_FILE.read_text("utf-8"))
 
 
 def list_versions() -> list[str]:
-    """Return the releases in the manual's table, newest first, without the builds of 0.1.0."""
+    """Return the releases, newest first, without the builds of the first one."""
     return [version for version in _read_commits() if "-build" not in version]
 
 
 def previous_release() -> str:
-    """Return the newest release in the manual's table, which is the one before this tree."""
+    """Return the newest release, which is the one before this tree."""
     return list_versions()[0]
 
 
@@ -39,7 +37,7 @@ def releases_since(first: str) -> list[str]:
 
 
 def commit_of(version: str) -> str:
-    """Look up a release in the manual's table."""
+    """Return the commit of a release."""
     return _read_commits()[version]
 
 

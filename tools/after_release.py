@@ -1,12 +1,12 @@
 """Record the newest release for the compatibility tests: `python -m tools.after_release`.
 
-The release is the first row of the table in docs/older-releases.md. This tree's recorders and writers run on an export
-of its commit, and their output goes to tests/compatibility/released/. CHANGELOG.md then gets an "Unreleased" heading.
+The release is the first in tests/compatibility/releases.toml. This tree's recorders and writers run on an export of its
+commit, and their output goes to tests/compatibility/released/. The recorded surface of its predecessor is deleted,
+but the stored data stays. CHANGELOG.md then gets an "Unreleased" heading.
 
 The output is collected in a temporary directory, so the checkout changes only after every step has succeeded.
 """
 
-import json
 import re
 import shutil
 import subprocess
@@ -17,18 +17,18 @@ from tempfile import TemporaryDirectory
 
 import click
 
-from shoal.benchmarks.release import commit_of, is_in_history, previous_release, unpack
+from shoal.benchmarks.release import commit_of, is_in_history, list_versions, unpack
 from shoal.simulations.machine import ROOT
-from tests.compatibility.recordings import RELEASED, format_recording
+from tests.compatibility.recordings import RELEASED, breaks_name, recording_names
 
 CHANGELOG = ROOT / "CHANGELOG.md"
 UNRELEASED_HEADING = "## Unreleased"
-TABLE = "the table of releases in docs/older-releases.md"
+TABLE = "tests/compatibility/releases.toml"
 
 
 def list_outputs(version: str) -> dict[str, str]:
     """Return each recorder and writer in tests/compatibility, with the path of its output below `RELEASED`."""
-    outputs = {"record": f"{version}.json", "response_fields": f"responses/{version}.json"}
+    outputs = recording_names(version)
     for writer in sorted(ROOT.glob("tests/compatibility/write_*.py")):
         subject = writer.stem.removeprefix("write_")
         outputs[writer.stem] = f"{version}.tar.xz" if subject == "data" else f"{version}-{subject}.tar.xz"
@@ -41,12 +41,12 @@ def check_not_recorded(version: str) -> None:
     if existing:
         raise click.ClickException(
             f"the newest release, {version}, already has {', '.join(existing)} in {RELEASED}. For a new release, put "
-            f"its commit in the top row of {TABLE}, as in | 1.2.3 | `0123abcd` | ..."
+            f'its commit at the top of {TABLE}, as in "1.2.3" = "0123abcd"'
         )
 
 
 def export(version: str, directory: Path) -> Path:
-    """Unpack the release's commit below `directory`, and check that it has the version of its row."""
+    """Unpack the release's commit below `directory`, and check that it has that version."""
     commit = commit_of(version)
     if not is_in_history(version):
         raise click.ClickException(
@@ -79,15 +79,12 @@ def run_module(name: str, checkout: Path, file: Path) -> int:
 def record(version: str, checkout: Path, staging: Path) -> None:
     """Write the release's files to `staging`. The writers run one at a time, because they bind the same ports."""
     outputs = list_outputs(version)
+    staging.mkdir()
     for number, (module, name) in enumerate(outputs.items(), start=1):
         click.echo(f"[{number}/{len(outputs)}] {module}: {name}")
-        file = staging / name
-        file.parent.mkdir(parents=True, exist_ok=True)
-        status = run_module(module, checkout, file)
+        status = run_module(module, checkout, staging / name)
         if status != 0:
             raise click.ClickException(f"tests/compatibility/{module}.py exited with {status}. No file was changed.")
-    surface = staging / outputs["record"]
-    surface.write_text(format_recording(version, json.loads(surface.read_text())))
 
 
 def store(version: str, staging: Path) -> None:
@@ -106,10 +103,16 @@ def store(version: str, staging: Path) -> None:
         raise
 
 
+def delete_surface(version: str) -> None:
+    """Delete what only the previous release needs, once it has a successor."""
+    for name in (*recording_names(version).values(), breaks_name(version)):
+        (RELEASED / name).unlink(missing_ok=True)
+
+
 @click.command()
 def main() -> None:
-    """Record the newest release in docs/older-releases.md for the compatibility tests. Takes several minutes."""
-    version = previous_release()
+    """Record the newest release for the compatibility tests. Takes several minutes."""
+    version, superseded, *_ = list_versions()
     check_not_recorded(version)
     try:
         with TemporaryDirectory(prefix="shoal-") as name:
@@ -121,7 +124,8 @@ def main() -> None:
             store(version, staging)
     except OSError as error:
         raise click.ClickException(f"{error}. No file was changed.") from None
-    click.echo(f"Recorded {version}. Run `make test test-slow`, and commit the new files with the row.")
+    delete_surface(superseded)
+    click.echo(f"Recorded {version}. Run `make test test-slow`, and commit the changed files.")
 
 
 if __name__ == "__main__":

@@ -146,7 +146,7 @@ def _restart(
 ) -> Restart:
     def has_returned() -> bool:
         cluster.check_running()
-        # Up to 0.8.0, an agent can be ready before it serves the catalog.
+        # The client's own view decides, and not only the agent's claim to be ready.
         return _is_ready(process) and not lookups["http"](0)
 
     seeds = [] if process is cluster.seed else [cluster.seed.gossip]

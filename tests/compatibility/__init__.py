@@ -1,5 +1,8 @@
-"""What released commits offered and wrote still works.
+"""The compatibility promise of docs/upgrade.md. `releases.toml` has the commit of each release.
 
-`record` writes down the public surface of a checkout, and `released/` has what each release added to it. The `write_*`
-modules made the data directories, backups and certificates that are stored there. `tools.after_release` runs them all.
+Programs     `record` and `response_fields` wrote down the previous release's documented surface, in `released/`.
+Clusters     The `test_mixed_*` modules and `test_upgrade_in_turn` run the previous release beside this tree.
+Stored data  The `write_*` modules made data directories, backups and certificates with every release, in `released/`.
+
+`tools.after_release` runs the recorders and the writers.
 """

@@ -1,37 +1,23 @@
-"""Fixtures that run a released version of Shoal."""
+"""Fixtures that run the previous release."""
 
 import sys
-from functools import cache
 
 import pytest
 
-from shoal.benchmarks.release import commit_of
+from shoal.benchmarks.release import commit_of, previous_release
 from shoal.simulations.processes.cluster import Cluster
 from tests.support.environment import export
 from tests.support.programs import run
 
-RELEASE = "0.1.0-build2"
-
 
 @pytest.fixture(scope="session")
-def release_command(tmp_path_factory):
-    """Return a function that exports a release once, and returns the command that runs its `shoal`."""
-
-    @cache
-    def command(version):
-        folder = tmp_path_factory.mktemp("released")
-        source = export(commit_of(version), folder)
-        python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
-        assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
-        return (*python, "-m", "shoal")
-
-    return command
-
-
-@pytest.fixture(scope="module")
-def released(release_command, request):
-    """Return the command that runs the `shoal` of `RELEASE`, or of the version given as an indirect parameter."""
-    return release_command(getattr(request, "param", RELEASE))
+def released(tmp_path_factory):
+    """Export the previous release, and return the command that runs its `shoal`."""
+    folder = tmp_path_factory.mktemp("released")
+    source = export(commit_of(previous_release()), folder)
+    python = ("env", f"PYTHONPATH={source}", sys.executable, "-P")
+    assert run(*python, "-c", "import shoal; print(shoal.__file__)", cwd=folder).stdout.startswith(str(source))
+    return (*python, "-m", "shoal")
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """Record the fields of a release's responses: `python tests/compatibility/response_fields.py CHECKOUT FILE`.
 
-`released/responses/VERSION.json` maps each response type of the native API to the paths of its fields. A
+`released/VERSION-responses.json` maps each response type of the native API to the paths of its fields. A
 nested field has a path such as `members.name`, so that replacing a nested type cannot hide a new required field. An
 optional field is listed with a question mark, and one that can be null is listed again, as `members.rtt_s=null`.
 
@@ -15,7 +15,6 @@ from pathlib import Path
 from types import ModuleType, NoneType
 from typing import Any, get_args, get_type_hints, is_typeddict
 
-RECORDINGS = Path(__file__).parent / "released" / "responses"
 NULL = "=null"
 
 

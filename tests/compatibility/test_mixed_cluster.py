@@ -1,11 +1,8 @@
-"""Agents of a release and of this checkout form one cluster."""
+"""Agents of the previous release and of this checkout form one cluster."""
 
 import pytest
 
-from shoal.benchmarks.release import releases_since
 from shoal.client import Client, WaitTimeoutError
-from shoal.protocol.catalog.bounds import FACT_SIZE_MAX
-from shoal.protocol.catalog.service import Service, service_key
 from shoal.simulations.processes.agent_process import COMMAND
 from shoal.simulations.processes.cluster import Cluster
 from tests.compatibility.write_data import STRANGER
@@ -30,7 +27,6 @@ def shared_state(agent):
 
 
 @pytest.mark.parametrize("is_seed_released", [True, False], ids=["released seed", "current seed"])
-@pytest.mark.parametrize("released", ["0.1.0-build2", *releases_since("0.2.0")], indirect=True)
 def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_released):
     """Each version sees the other's tags, services, revocations, key rotation, crash and leave."""
     cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
@@ -72,33 +68,7 @@ def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_rel
         cluster.take_down()
 
 
-def test_released_agent_reads_the_largest_service(released, tmp_path):
-    """Manifests take nothing from the size of a service, and an agent that does not know them still lists it."""
-    tags = ["t" * 1_000] * 3 + ["t" * 300]
-    tags[-1] += "t" * (FACT_SIZE_MAX - len(service_key("web") + Service("web", "web", tuple(tags)).encode()))
-    cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
-    try:
-        for name, command in (("old", released), ("new", COMMAND), ("other", COMMAND)):
-            cluster.make(name).command = command
-        cluster.start_made()
-        owner = consul(cluster.agent("new"))
-        check = {"TTL": "1h", "Status": "passing"}
-        assert owner.exchange("PUT", "/v1/agent/check/register", {}, {"Name": "disk", **check}).status == 200
-        service = {"Name": "web", "Tags": tags, "Check": check}
-        assert owner.exchange("PUT", "/v1/agent/service/register", {}, service).status == 200
-
-        def listed(agent):
-            found = consul(agent).get("/v1/health/service/web", {"passing": "1"})
-            return [(one["Service"]["Tags"], len(one["Checks"])) for one in found]
-
-        wait_until("all list it", lambda: all(listed(agent) == [(tags, 3)] for agent in cluster.agents), 60)
-    finally:
-        cluster.take_down()
-
-
-@pytest.mark.parametrize("released", ["0.2.0"], indirect=True)
 def test_socket_path_spreads_and_survives_a_restart(released, tmp_path):
-    """A released agent lists the same services, without their paths."""
     cluster = Cluster(tmp_path, ("--profile", "lan", "--consul-http", "127.0.0.1:0"))
     try:
         for name, command in (("old", released), ("new", COMMAND), ("other", COMMAND)):
@@ -113,7 +83,7 @@ def test_socket_path_spreads_and_survives_a_restart(released, tmp_path):
         def lists_both(agent):
             found = consul(agent).get("/v1/health/service/web", {"passing": "1"})
             paths = {one["Node"]["Node"]: one["Service"].get("SocketPath") for one in found}
-            return paths == ({"new": None, "outside": None} if agent is old else {"new": "/a", "outside": "/b"})
+            return paths == {"new": "/a", "outside": "/b"}
 
         wait_until("all list both", lambda: all(map(lists_both, cluster.agents)), 30)
         new.kill()
@@ -125,7 +95,6 @@ def test_socket_path_spreads_and_survives_a_restart(released, tmp_path):
         cluster.take_down()
 
 
-@pytest.mark.parametrize("released", releases_since("0.2.0"), indirect=True)
 def test_wait_tells_datacenters_apart_on_either_version(released, tmp_path):
     cluster = Cluster(tmp_path, ("--profile", "lan"))
     try:

@@ -1,4 +1,4 @@
-"""This checkout and 0.9.0, the last release with `-shm` files, read each other's data directories."""
+"""This checkout and the previous release read each other's data directories."""
 
 import signal
 import sqlite3
@@ -15,13 +15,12 @@ from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-RELEASE = "0.9.0"
-VERSIONS = ["current", pytest.param(RELEASE, marks=pytest.mark.long)]
+VERSIONS = ["current", pytest.param("released", marks=pytest.mark.long)]
 
 
 @pytest.fixture
-def command_of(release_command):
-    return lambda version: COMMAND if version == "current" else release_command(version)
+def command_of(request):
+    return lambda version: COMMAND if version == "current" else request.getfixturevalue("released")
 
 
 class Agent(AgentProcess):
@@ -84,10 +83,10 @@ def test_agent_keeps_other_programs_out_after_it_was_read(tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_versions_take_turns(tmp_path, command_of, closed_address, is_killed):
-    """Each finds the tags and the undelivered events of the other, and is not misled by an outdated `-shm` file."""
+    """Each finds the tags and the undelivered events of the other."""
     config = tmp_path / "shoal.toml"
     config.write_text(f'[[handler]]\nname = "deploys"\nevents = ["user"]\nurl = "http://{closed_address}/"\n')
-    for turn, version in enumerate(["current", RELEASE, "current", RELEASE, "current"]):
+    for turn, version in enumerate(["current", "released", "current", "released", "current"]):
         with running(tmp_path, command_of(version), "--config", str(config)) as agent:
             assert agent.rows()["n1"]["tags"] == ({"rack": str(turn - 1)} if turn else {})
             set_rack(agent, turn)

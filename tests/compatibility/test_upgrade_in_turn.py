@@ -1,10 +1,10 @@
-"""A cluster that runs a release is upgraded one node at a time."""
+"""A cluster that runs the previous release is upgraded one node at a time, and rolled back in the same way."""
 
 import signal
+from itertools import product
 
 import pytest
 
-from shoal.benchmarks.release import releases_since
 from shoal.simulations.processes.cluster import Cluster
 from shoal.up.fork_server import COMMAND
 from tests.support.polling import hold_for, wait_until
@@ -12,9 +12,7 @@ from tests.support.polling import hold_for, wait_until
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 
-@pytest.mark.parametrize("released", releases_since("0.1.0-build3"), indirect=True)
-def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
-    """Each node restarts twice, so that the remaining old members also receive a restart announcement."""
+def test_members_stay_healthy_throughout_a_rolling_upgrade_and_rollback(released, tmp_path):
     cluster = Cluster(tmp_path, ("--profile", "lan"))
     agents = cluster.agents
 
@@ -30,22 +28,24 @@ def test_members_stay_healthy_throughout_a_rolling_upgrade(released, tmp_path):
         return is_healthy(restarted)
 
     try:
-        for number in range(1, 6):
+        for number in range(1, 4):
             cluster.make(f"n{number}").command = released
         cluster.start_made()
         for agent in agents:
-            agent.command = COMMAND
-            assert agent.shoal("health").returncode == 0
-            for _ in range(2):
-                agent.send_signal(signal.SIGTERM)
-                assert agent.wait_end() == 0
-                agent.start()
-                cluster.wait_all_alive()
-                wait_until("the restarted node has synced", lambda agent=agent: is_ready_among_healthy(agent), 5)
-                hold_for(1, "all are healthy", lambda: all(map(is_healthy, agents)))
-            agent.client().fire(agent.name)
-            wait_until("both versions receive an event", lambda name=agent.name: all_have_event(name))
-            assert [one.drops("malformed") for one in agents] == [0] * 5
+            agent.client().register(f"web-{agent.name}", 80)
+        for turn, (command, agent) in enumerate(product((COMMAND, released), agents)):
+            agent.command = command
+            agent.send_signal(signal.SIGTERM)
+            assert agent.wait_end() == 0
+            agent.start()
+            cluster.wait_all_alive()
+            wait_until("the restarted node has synced", lambda agent=agent: is_ready_among_healthy(agent), 5)
+            hold_for(1, "all are healthy", lambda: all(map(is_healthy, agents)))
+            assert [one.shoal("health").returncode for one in agents] == [0] * 3
+            assert all(agent.client().instances(f"web-{owner.name}") for owner in agents)
+            agent.client().fire(f"turn{turn}")
+            wait_until("both versions receive an event", lambda turn=turn: all_have_event(f"turn{turn}"))
+            assert [one.drops("malformed") for one in agents] == [0] * 3
         assert [entry for agent in agents for entry in agent.history("member-failed")] == []
     finally:
         cluster.take_down()

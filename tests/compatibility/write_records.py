@@ -74,10 +74,8 @@ def records(get: Callable[[str], Any]) -> dict[str, Any]:
 
 def lower_tombstone_limit() -> None:
     """Have the second deregistration of a node cause a horizon, which otherwise takes thousands."""
-    is_flat = load("node.version").VERSION == "0.7.0"
-    prefix = "node.services.external_" if is_flat else "node.services.external."
-    load(f"{prefix}horizons").TOMBSTONES_MAX = ENTRIES_PER_NODE
-    load(f"{prefix}compaction").TOMBSTONES_KEPT = ENTRIES_PER_NODE
+    load("node.services.external.horizons").TOMBSTONES_MAX = ENTRIES_PER_NODE
+    load("node.services.external.compaction").TOMBSTONES_KEPT = ENTRIES_PER_NODE
 
 
 def leave_on_error(service: str, witness: Agent) -> None:

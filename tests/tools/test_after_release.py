@@ -1,12 +1,13 @@
 """`tools.after_release` stores all of a release's files or none, in a small repository with fake writers."""
 
 import json
+import re
 
 import pytest
 from click.testing import CliRunner
 
 from shoal.benchmarks import release
-from tests.compatibility.recordings import RELEASED, read_recordings
+from tests.compatibility.recordings import RELEASED, recording_names
 from tests.support.programs import run
 from tools import after_release
 
@@ -22,7 +23,7 @@ def write_output(name, checkout, file):
 
 
 def write_table(root, version, commit):
-    (root / "releases.md").write_text(f"| {version} | `{commit}` | 1 |\n| 0.8.0 | `a6ffa5e8` | 1 |\n")
+    (root / "releases.toml").write_text(f'"{version}" = "{commit}"\n"0.8.0" = "a6ffa5e8"\n')
 
 
 def read_files(root):
@@ -36,7 +37,9 @@ def invoke():
 @pytest.fixture
 def root(tmp_path, monkeypatch):
     """Return a repository whose only commit is the newest release."""
-    (tmp_path / "released/responses").mkdir(parents=True)
+    (tmp_path / "released").mkdir()
+    for name in ("0.8.0.json", "0.8.0-responses.json", "0.8.0-breaks.txt", "0.8.0.tar.xz"):
+        (tmp_path / "released" / name).touch()
     (tmp_path / "CHANGELOG.md").write_text(CHANGELOG)
     (tmp_path / "pyproject.toml").write_text(f'[project]\nversion = "{VERSION}"\n')
     git = ("git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false")
@@ -44,7 +47,7 @@ def root(tmp_path, monkeypatch):
         assert run(*git, *arguments, cwd=tmp_path).returncode == 0
     write_table(tmp_path, VERSION, run(*git, "rev-parse", "HEAD", cwd=tmp_path).stdout.strip())
     monkeypatch.setattr(release, "ROOT", tmp_path)
-    monkeypatch.setattr(release, "RELEASES_PAGE", tmp_path / "releases.md")
+    monkeypatch.setattr(release, "RELEASES_FILE", tmp_path / "releases.toml")
     monkeypatch.setattr(after_release, "RELEASED", tmp_path / "released")
     monkeypatch.setattr(after_release, "CHANGELOG", tmp_path / "CHANGELOG.md")
     monkeypatch.setattr(after_release, "run_module", write_output)
@@ -58,8 +61,8 @@ def test_release_is_recorded(root, above):
     changelog.write_text(CHANGELOG.replace("## ", above + "## "))
     assert invoke().exit_code == 0
     stored = {str(path.relative_to(root / "released")) for path in read_files(root / "released")}
-    assert stored == set(after_release.list_outputs(VERSION).values())
-    assert json.loads((root / f"released/{VERSION}.json").read_text()) == {"settings": {"brand_new": "FLAG"}}
+    assert stored == {*after_release.list_outputs(VERSION).values(), "0.8.0.tar.xz"}
+    assert json.loads((root / f"released/{VERSION}.json").read_text()) == SURFACE
     assert changelog.read_text() == CHANGELOG.replace("## ", (above or "## Unreleased\n\n") + "## ")
 
 
@@ -85,17 +88,25 @@ def test_failure_changes_no_file(root, monkeypatch, fault):
         case "failing writer":
             monkeypatch.setattr(after_release, "run_module", fail_in_last_writer)
         case "failing copy":
-            (root / "released/responses").rmdir()
+            (root / "CHANGELOG.tmp").symlink_to(root / "missing/file")
     before = read_files(root)
     assert invoke().exit_code == 1
     assert read_files(root) == before
 
 
-def test_table_and_recordings_have_the_same_releases():
-    """Tests take their cases from the table, so a row that is misspelled or out of order would drop some unnoticed."""
-    assert release.releases_since("0.1.0-build1") == list(read_recordings()), "after adding a row: make after-release"
+def test_table_and_archives_have_the_same_releases():
+    """Tests take their cases from the table, so a line that is misspelled or out of order would drop some unnoticed."""
+    stored = [path.name.removesuffix(".tar.xz") for path in RELEASED.glob("*.tar.xz")]
+    versions = [name for name in stored if re.fullmatch(r"[\d.]+(-build\d)?", name)]
+    versions.sort(key=lambda version: [int(number) for number in re.findall(r"\d+", version)])
+    assert release.releases_since("0.1.0-build2") == versions, "after adding a release: make after-release"
+
+
+def test_only_the_previous_release_has_a_recorded_surface():
+    stored = {path.name for path in RELEASED.rglob("*.json")}
+    assert stored == set(recording_names(release.previous_release()).values())
 
 
 def test_output_names_match_the_stored_files():
-    stored = {str(path.relative_to(RELEASED)) for path in RELEASED.rglob("0.8.0*")}
+    stored = {path.name for path in RELEASED.glob("0.8.0*")}
     assert stored <= set(after_release.list_outputs("0.8.0").values())

@@ -1,26 +1,22 @@
 """The Kubernetes guide's own commands, under a real kubelet."""
 
-import json
-import re
 import time
-from contextlib import contextmanager
 from datetime import datetime
 from itertools import count
 
 import pytest
 
-from shoal.benchmarks.release import commit_of, releases_since
+from shoal.benchmarks.release import commit_of, previous_release
 from tests.deploy.containers import programs
 from tests.deploy.containers.images import BASE
 from tests.deploy.containers.namespace import PODS, Namespace, guide
 from tests.deploy.containers.sandbox import open_sandbox
-from tests.deploy.manifest import DEPLOY, KUBERNETES, NODE_AGENT, SETTINGS, pod_environ, pod_template, read_yaml
-from tests.deploy.manual import Manual
+from tests.deploy.manifest import DEPLOY, KUBERNETES, NODE_AGENT, pod_template, read_yaml
 from tests.support.environment import export
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
-OLD_VERSIONS = releases_since("0.7.0")
+RELEASE = previous_release()
 DNS_CACHE_S = 30
 HTTP_URL = "http://shoal-http:4646"
 NODE_URL = f"http://{NODE_AGENT}:4646"
@@ -28,20 +24,18 @@ NUMBERS = count(1)
 
 
 @pytest.fixture(scope="module")
-def old_sources(tmp_path_factory):
-    return {version: export(commit_of(version), tmp_path_factory.mktemp("old")) for version in OLD_VERSIONS}
+def released_source(tmp_path_factory):
+    return export(commit_of(RELEASE), tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture(scope="module")
-def kubernetes(runtimes, builder, old_sources):
+def kubernetes(runtimes, builder, released_source):
     pause = "localhost/pause:latest"
     prometheus = read_yaml(KUBERNETES / "prometheus.yaml")["spec"]["template"]["spec"]["containers"][0]["image"]
     builder.assemble(pause, BASE, {}, ["sleep", "infinity"])
     builder.assemble(prometheus, BASE, {programs.DIRECTORY / "usr/bin/prometheus": "/usr/bin/"}, ["prometheus"])
-    images = [pause, prometheus, "shoal:latest"]
-    for version, source in old_sources.items():
-        builder.build(source, f"shoal:{version}")
-        images.append(f"shoal:{version}")
+    builder.build(released_source, f"shoal:{RELEASE}")
+    images = [pause, prometheus, "shoal:latest", f"shoal:{RELEASE}"]
     archives = [builder.save(name) for name in images]
     with open_sandbox("kubernetes", archives) as sandbox:
         yield sandbox
@@ -80,16 +74,6 @@ def uninstall(namespace, lookup_url):
     namespace.run(*guide("Uninstall"))
     kinds = "all,secrets,configmaps,persistentvolumeclaims,networkpolicies,poddisruptionbudgets"
     namespace.wait("nothing is left", lambda: set(namespace.get(kinds)) == {"app", "kube-root-ca.crt"})
-
-
-@contextmanager
-def client_of_0_9_0(namespace):
-    """Register once as the guide of 0.9.0 did, and check that the instance is in every lookup during a block."""
-    *_, example = Manual(commit_of("0.9.0")).blocks("deploy/README.md", "Connect clients")
-    assert "worker" in namespace.run("kubectl exec --stdin app -- sh -e", example)
-    _, heartbeat_url, lookup_url = re.findall(r"--http (\S+)", example)
-    with namespace.every_lookup_passing(lookup_url, 1, heartbeat_url):
-        yield
 
 
 def test_guide_from_install_to_uninstall(namespace):
@@ -263,9 +247,8 @@ def test_renamed_overlay_grows_from_one_replica(namespace):
     )
 
 
-@pytest.mark.parametrize("version", OLD_VERSIONS)
-def test_pods_of_an_older_release_upgrade_in_place(namespace, old_sources, version):
-    namespace.use_manifests(old_sources[version] / "deploy", version)
+def test_pods_of_the_previous_release_upgrade_in_place(namespace, released_source):
+    namespace.use_manifests(released_source / "deploy", RELEASE)
     namespace.run(*guide("Kubernetes"))
     ids = namespace.wait_for_cluster()
     with namespace.forwarded() as run:
@@ -278,57 +261,3 @@ def test_pods_of_an_older_release_upgrade_in_place(namespace, old_sources, versi
     assert {pod["spec"]["containers"][0]["image"] for pod in namespace.get("pods").values()} == {"shoal:latest"}
     namespace.start_app()
     assert "web" in namespace.run("kubectl exec app -- shoal services --http http://shoal-http:4646")
-
-
-def test_client_of_0_9_0_stays_listed_through_an_upgrade_and_with_node_agents(namespace, old_sources):
-    namespace.use_manifests(old_sources["0.9.0"] / "deploy", "0.9.0")
-    namespace.run(*guide("Kubernetes"))
-    namespace.run(*guide("Restrict access"))
-    ids = namespace.wait_for_cluster()
-    with namespace.forwarded() as run:
-        run(guide("Connect clients")[2])
-    namespace.start_app()
-
-    apply, restart, _ = guide("Update the pods")
-    with client_of_0_9_0(namespace):
-        namespace.use_manifests(DEPLOY)
-        namespace.run(apply)
-        assert namespace.wait_for_cluster() == ids
-        assert {namespace.get("pods")[pod]["spec"]["containers"][0]["image"] for pod in PODS} == {"shoal:latest"}
-
-        namespace.run(*guide("Restrict access"))
-        namespace.run(*guide("Run an agent on each node"))
-        namespace.run(restart)  # the pods of 0.9.0 stopped with their own, shorter pause
-        time.sleep(DNS_CACHE_S)  # a TTL would expire in this time
-        namespace.wait_for_node_agent()
-        assert namespace.endpoints("shoal-register") == {"shoal-0"}
-    assert "worker" in namespace.run(f"kubectl exec app -- shoal services --passing --http {NODE_URL}")
-
-
-def test_settings_that_0_8_0_ignored_take_effect_in_an_upgrade(namespace, old_sources):
-    namespace.use_manifests(old_sources["0.8.0"] / "deploy", "0.8.0")
-    install_until(namespace, "kubectl apply")
-    overrides = {"SHOAL_JOIN": f"shoal.{namespace.name}.svc.cluster.local", "SHOAL_STOP_GRACE": "90s"}
-    patch = {"data": overrides | {"SHOAL_HTTP_ALLOWED_HOSTS": "shoal.example.com"}}
-    namespace.run(f"kubectl patch configmap {SETTINGS} --patch-file /dev/stdin", json.dumps(patch))
-    settings = namespace.get("configmaps")[SETTINGS]
-    apply = guide("Update the pods")[0]
-    namespace.run(apply)
-    ids = namespace.wait_for_cluster()
-    assert not overrides.items() & namespace.environ_of("shoal-0").items()
-
-    with namespace.forwarded() as run:
-        run(guide("Connect clients")[2])
-    namespace.start_app()
-    with client_of_0_9_0(namespace):
-        namespace.use_manifests(DEPLOY)
-        namespace.run(apply)
-        assert namespace.wait_for_cluster() == ids
-
-    assert namespace.get("configmaps")[SETTINGS] == settings
-    for pod in PODS:
-        address = namespace.address_of(pod)
-        expected = pod_environ(pod, namespace.name, address, settings["data"]) | overrides
-        assert expected.items() <= namespace.environ_of(pod).items()
-        namespace.run(f"curl --silent --fail --header 'Host: shoal.example.com' http://{address}:4646/livez")
-    assert overrides["SHOAL_JOIN"] in namespace.run(*guide("Change settings"))

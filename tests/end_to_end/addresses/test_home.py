@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from shoal.benchmarks.release import commit_of
+from shoal.benchmarks.release import commit_of, previous_release
 from shoal.simulations.processes.agent_process import AgentProcess
 from tests.end_to_end.addresses.rented_hosts import (
     PORT,
@@ -199,7 +199,7 @@ def test_lone_host_that_started_before_its_ipv4_lease_takes_it_at_a_restart(host
 
 def test_upgrade_and_rollback_keep_the_address(hosts, tmp_path):
     """The members stay on the default route's network, so only the stored list leads n3 to its address."""
-    source = export(commit_of("0.10.0"), tmp_path)
+    source = export(commit_of(previous_release()), tmp_path)
     hosts.configure(3, f"route add default via {private(254)} metric 50")
     agent = hosts.agent(3)
     current = agent.command
