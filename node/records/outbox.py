@@ -134,7 +134,7 @@ class Outbox:
     def carried_before(self, items: Iterable[Item], formerly_own: Container[RecordStore[Any, Any]]) -> list[Item]:
         """Return the records that the previous run published.
 
-        Releases up to 0.6.0 store no list of them, and publish all that they store of the kinds in `formerly_own`.
+        Releases up to 0.6.0 stored no list of them, and published all that they stored of the kinds in `formerly_own`.
         """
         stored = self._rows.load_carried()
         if stored is None:
@@ -145,8 +145,8 @@ class Outbox:
     def save_if_due(self) -> None:
         """Save the list once enough of it has changed.
 
-        It is a single row, as release 0.7.0 expects, so saving it after every change would cost time in proportion to
-        its length. If a crash loses the latest changes, those records are carried again after the first sync.
+        It is a single row, so saving it after every change would cost time in proportion to its length. If a crash
+        loses the latest changes, those records are carried again after the first sync.
         """
         if self._unsaved_count >= UNSAVED_SHARE * len(self._published):
             self.save()

@@ -93,7 +93,7 @@ class Expectations(PlainStore[Expectation]):
         expectation = self.of(loss.service)
         if expectation is not None:
             return expectation.where is not Where.DATACENTERS
-        # Release 0.7.0 dismisses nothing when it clears an expectation, so only the date shows what it has retired.
+        # A tombstone that 0.7.0 stored came without dismissals, so only its date shows which losses it has retired.
         dated = (tombstone for tombstone in self._matches(loss.service) if not tombstone.has_dismissed)
         return any(loss.at_ms <= tombstone.written_at_ms for tombstone in dated)
 

@@ -1,6 +1,6 @@
-"""Storage for records of the cluster: rows of `meta` under `record:<key>`, which older releases ignore.
+"""Storage for records of the cluster: rows of `meta` under `record:<key>`.
 
-Cluster tokens and external entries keep the rows that those releases read.
+Cluster tokens and external entries have rows of their own (`store` and `external`).
 """
 
 from contextlib import suppress

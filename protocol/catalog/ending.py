@@ -2,7 +2,7 @@
 
 A node that was cut off or suspended knows only an earlier state of such a member, and may take its services for lost.
 The member itself is removed from every list within minutes, and the nodes that saw its end may restart or be replaced.
-So they leave an `Ending`, which is a record of the cluster. Releases up to 0.7.0 relay it and ignore it.
+So they leave an `Ending`, which is a record of the cluster.
 """
 
 from collections.abc import Collection

@@ -52,7 +52,7 @@ class Expectation:
     """Sorted. Empty unless `where` is DATACENTERS."""
     written_at_ms: int
     has_dismissed: bool = False
-    """For a tombstone: whether its writer has dismissed the losses that it retires. Release 0.7.0 does not."""
+    """For a tombstone: whether its writer has dismissed the losses that it retires. Not in records from 0.7.0."""
 
     @property
     def key(self) -> bytes:

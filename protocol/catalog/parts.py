@@ -4,8 +4,9 @@
     head    the value's own key                          C1 || number of parts (1 byte) || BLAKE2b-128 of the value
     part    00 "part" || ID of the head || index (1)     the next 3,900 bytes of the value
 
-All of them are ordinary facts, so older releases store and relay them. No MessagePack value begins with C1, so those
-releases treat the head as malformed and do not list the entry. The head carries the value's metadata.
+All of them are ordinary facts, so a member that cannot read large values still stores and relays them. No MessagePack
+value begins with C1, so it treats the head as malformed and does not list the entry. The head carries the value's
+metadata.
 """
 
 from collections.abc import Callable

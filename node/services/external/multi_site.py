@@ -1,7 +1,8 @@
 """Whether a cluster with scoped external nodes has had several datacenters, as a record of the cluster.
 
-A new host in a site that is cut off sees only one datacenter. Without this record it would move the site's nodes to the
-plain keys, where the deregistrations of the other sites do not reach them (`placement`).
+A new host in a site that is cut off sees only one datacenter. Without this record it would register nodes under the
+plain keys, which another site may be using (`placement`). A member of 0.11.0 would also move the site's scoped nodes
+there, where the deregistrations of the other sites do not reach them.
 """
 
 from shoal.node.records.store import PlainStore

@@ -262,7 +262,7 @@ async def test_end_of_maintenance_is_final(owner, scope):
 
 
 async def test_largest_service_keeps_its_value_and_has_a_manifest(owner):
-    """Older nodes reject a longer value, so the manifest has to travel outside it."""
+    """Members reject a longer value, so the manifest has to travel outside it."""
     service = replace(WEB, tags=("t" * 1_000,) * 3 + ("t" * 300,))
     spare = FACT_SIZE_MAX - len(service_key("web") + service.encode())
     service = replace(service, tags=(*service.tags[:3], "t" * (300 + spare)))
@@ -273,7 +273,7 @@ async def test_largest_service_keeps_its_value_and_has_a_manifest(owner):
 
 
 async def test_service_without_a_manifest_is_complete(owner):
-    """That is how older nodes publish."""
+    """The protocol allows a member to publish none."""
     owner.publish(service_key("web"), WEB.encode())
     assert shown(reader_with(owner.take())) == (1, PASSING)
 

@@ -123,7 +123,7 @@ def test_service_beyond_its_bounds_is_refused(beyond: dict[str, Any]) -> None:
         Service.decode(service.id, data)
 
 
-def test_largest_service_of_older_releases_fits_a_fact() -> None:
+def test_service_of_3500_bytes_fits_a_fact() -> None:
     service = replace(WEB, id="\N{FISH}" * 120, tags=tuple("x" * 44 for _ in range(64)))
     service = service.checked()
     assert 3_400 < len(service.encode()) + 481 <= 3_500
