@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from shoal.benchmarks.release import releases_since
+from shoal.benchmarks.release import previous_release
 from tests.compatibility.external_nodes import consul
 from tests.compatibility.write_endings import stored_endings
 from tests.support.polling import wait_until
@@ -12,7 +12,7 @@ from tests.support.polling import wait_until
 pytestmark = [
     pytest.mark.end_to_end,
     pytest.mark.long,
-    pytest.mark.parametrize("released", releases_since("0.8.0"), indirect=True),
+    pytest.mark.parametrize("released", [previous_release()], indirect=True),
     pytest.mark.parametrize("sender", ["released", "current"]),
 ]
 

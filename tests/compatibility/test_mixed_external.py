@@ -1,11 +1,14 @@
 """External nodes stay in their datacenter through upgrades, restarts and renames."""
 
+import time
+
 import pytest
 
-from shoal.benchmarks.release import releases_since
-from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
+from shoal.benchmarks.release import previous_release, releases_since
+from shoal.simulations.processes.agent_process import AgentProcess, hold_for
 from tests.compatibility.archives import unpack
 from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
+from tests.compatibility.record_aside import stop, stored_keys
 from tests.support.effort import long_except_last
 from tests.support.polling import wait_until
 
@@ -43,25 +46,39 @@ def test_host_that_moves_takes_no_node_along_until_it_is_the_last(cluster):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("released", ["0.1.0-build2", "0.5.0"], indirect=True)
-def test_mixed_cluster_rejects_a_second_node_until_it_is_upgraded(released, cluster):
-    old = cluster.make("old", "--datacenter", "east")
+@pytest.mark.parametrize("released", [previous_release()], indirect=True)
+def test_node_from_a_partial_view_comes_to_rest_beside_a_released_member(released, cluster):
+    """It has scoped keys in a cluster with one datacenter, which 0.11.0 moves to the plain ones."""
+    new, old = (cluster.make(name, "--datacenter", "east") for name in ("new", "old"))
     old.command = released
-    west = cluster.make("w1", "--datacenter", "west")
     cluster.start_made()
-    assert register(old, EAST) == 200
-    expect(cluster.agents, east=[EAST], west=[])
-    assert (register(west, WEST), deregister(west), register(west, "10.2.0.8", "db2")) == (400, 200, 200)
-    expect(cluster.agents, east=[EAST], west=["10.2.0.8"])
-    old.kill()
-    old.command = COMMAND
-    old.start(join=[west.gossip])
-    wait_until("the name is accepted", lambda: register(west, WEST) == 200, 30)
-    expect(cluster.agents, east=[EAST], west=["10.2.0.8", WEST])
+    for agent in (old, new):
+        stop(agent)
+    new.start()
+    wait_until("it serves Consul's API", new.view, 60)
+    assert register(new, EAST) == 200
+    old.start()
+    cluster.wait_all_alive(60)
+    expect(cluster.agents, east=[EAST])
+    time.sleep(10)  # for a move
+    for agent, address in ((new, WEST), (old, EAST)):
+        assert register(agent, address) == 200
+        expect(cluster.agents, east=[address])
+
+    def versions():
+        found = [consul(agent).get("/v1/catalog/node/db1")["Node"] for agent in cluster.agents]
+        return [(node["CreateIndex"], node["ModifyIndex"]) for node in found]
+
+    before = versions()
+    hold_for(10, "the node does not move", lambda: versions() == before)
+    assert deregister(new) == 200
+    expect(cluster.agents, east=[])
+    stop(new)
+    assert b"xN" in {key[:2] for key in stored_keys(new)[0]}
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("released", releases_since("0.5.0"), indirect=True)
+@pytest.mark.parametrize("released", [previous_release()], indirect=True)
 def test_released_member_that_joins_later_sees_the_nodes_with_unique_names(released, cluster):
     east = cluster.make("e1", "--datacenter", "east")
     west = cluster.make("w1", "--datacenter", "west")

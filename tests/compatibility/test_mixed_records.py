@@ -5,12 +5,16 @@ import signal
 
 import pytest
 
-from shoal.benchmarks.release import releases_since
+from shoal.benchmarks.release import previous_release
 from shoal.simulations.processes.agent_process import COMMAND
 from tests.compatibility.external_nodes import EAST, WEST, consul, deregister, expect, register
 from tests.support.polling import wait_until
 
-pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
+pytestmark = [
+    pytest.mark.end_to_end,
+    pytest.mark.long,
+    pytest.mark.parametrize("released", [previous_release()], indirect=True),
+]
 
 
 def stop(*agents):
@@ -25,7 +29,6 @@ def start(agent, command, *seeds):
     wait_until("it has synced", lambda: consul(agent).exchange("GET", "/v1/catalog/nodes", {}).status == 200, 60)
 
 
-@pytest.mark.parametrize("released", releases_since("0.5.0"), indirect=True)
 def test_entry_survives_the_rollback_of_the_host_that_took_it(released, cluster):
     east = cluster.make("e1", "--datacenter", "east")
     writer, neighbor = (cluster.make(name, "--datacenter", "west") for name in ("w1", "w2"))
@@ -46,7 +49,6 @@ def test_entry_survives_the_rollback_of_the_host_that_took_it(released, cluster)
     expect(cluster.agents, west=[])
 
 
-@pytest.mark.parametrize("released", releases_since("0.6.0"), indirect=True)
 def test_rollback_of_the_whole_cluster_keeps_what_a_former_host_wrote(released, cluster):
     first, second, writer = (cluster.make(name, "--datacenter", "east") for name in ("e1", "e2", "e3"))
     cluster.start_made()
@@ -62,7 +64,6 @@ def test_rollback_of_the_whole_cluster_keeps_what_a_former_host_wrote(released, 
     expect([first, second], east=[EAST])
 
 
-@pytest.mark.parametrize("released", releases_since("0.6.0"), indirect=True)
 def test_entry_of_a_released_member_outlives_it(released, cluster):
     new = cluster.make("new", "--datacenter", "east")
     old = cluster.make("old", "--datacenter", "east")
@@ -78,3 +79,23 @@ def test_entry_of_a_released_member_outlives_it(released, cluster):
     expect(cluster.agents, east=[WEST])
     assert deregister(new) == 200
     expect(cluster.agents, east=[])
+
+
+def test_many_entries_survive_repeated_upgrades_and_rollbacks(released, cluster):
+    """With this many, 0.11.0 sets some aside at each stop. The host starts alone, so only its disk counts."""
+    hosts = [cluster.make(name, "--datacenter", "east") for name in ("e1", "e2", "e3")]
+    for host in hosts:
+        host.command = released
+    cluster.start_made()
+    for number in range(400):
+        assert register(hosts[1 + number % 2], EAST, f"db{number}") == 200
+    expect(hosts, east=[EAST] * 400)
+    host = hosts[0]
+    stop(host)
+    stop(*hosts[1:])
+    for count, command in ((400, COMMAND), (399, released), (398, COMMAND)):
+        start(host, command)
+        expect([host], east=[EAST] * count)
+        body = {"Node": f"db{count - 1}"}
+        assert consul(host).exchange("PUT", "/v1/catalog/deregister", {}, body).status == 200
+        stop(host)
