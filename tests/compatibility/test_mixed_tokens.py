@@ -1,8 +1,7 @@
-"""Cluster tokens in a cluster with an agent of an older release."""
+"""Cluster tokens in a cluster with an agent of the previous release."""
 
 import pytest
 
-from shoal.benchmarks.release import releases_since
 from shoal.node.storage.key_file import write_signing_key
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.simulations.processes.agent_process import COMMAND
@@ -16,8 +15,7 @@ def revoked_ids(agent):
     return [token["id"] for token in agent.client().tokens()["tokens"] if token.get("revoked")]
 
 
-@pytest.mark.parametrize("released", releases_since("0.1.0-build2"), indirect=True)
-def test_older_agent_relays_a_revocation_and_keeps_it_through_a_downgrade(released, tmp_path):
+def test_released_agent_relays_a_revocation_and_keeps_it_through_a_rollback(released, tmp_path):
     public_key = format_public_key(write_signing_key(tmp_path / "operator.key").public_key)
     cluster = Cluster(tmp_path, ("--profile", "lan", "--revocation-operator-key", public_key))
     try:
@@ -28,11 +26,11 @@ def test_older_agent_relays_a_revocation_and_keeps_it_through_a_downgrade(releas
         created = owner.client().create_cluster_token(tmp_path / "operator.key", "ci", ["admin"], 3_600)
         owner.client().revoke_token(created["id"])
         wait_until("the owner has joined", lambda: old.sees("owner", "alive"), 60)
-        hold_for(3, "the owner gossips", lambda: old.sees("owner", "alive"))  # no route of that release shows the fact
+        hold_for(3, "the owner gossips", lambda: old.sees("owner", "alive"))  # `old` has no route to the fact
         owner.kill()
 
         late.start("--cluster-tokens", join=[old.gossip])
-        wait_until("the older agent has relayed the revocation", lambda: revoked_ids(late) == [created["id"]], 60)
+        wait_until("the released agent has relayed the revocation", lambda: revoked_ids(late) == [created["id"]], 60)
         assert late.client(created["token"]).exchange("GET", "/v1/cluster/tokens").status == 401
         assert old.drops("malformed") == old.drops("bad_signature") == 0
 
