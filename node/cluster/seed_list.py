@@ -98,7 +98,7 @@ def _read_file(path: Path) -> list[str]:
 
 def _split_entries(content: bytes, label: str) -> list[str]:
     try:
-        lines = decode_text(content, errors="replace").splitlines()  # a comment may be in any encoding
+        lines = decode_text(content).splitlines()
     except EncodingError as error:
         raise InvalidRequest(f"{label} is {error}") from None
     words = (word for line in lines for word in line.partition("#")[0].replace(",", " ").split())

@@ -1,8 +1,8 @@
 """Reading values, lists, tags and paths from flags and environment variables.
 
-A shell removes quotes and line endings, but `docker run --env-file`, Compose's `command` and Kubernetes manifests pass
-them on. The agent and the client commands both read their input here, so they agree on what it means. Every function
-raises ValueError for text that is malformed or ambiguous.
+A shell removes quotes and line endings, but `docker run --env-file` passes them on, so a variable loses its whitespace
+and its straight quotes. A flag loses only its whitespace. The agent and the client commands both read their input here,
+so they agree on what it means. Every function raises ValueError for text that is malformed or ambiguous.
 """
 
 import os
@@ -20,11 +20,11 @@ FILE_NAME_LENGTH_MAX = 255
 FOUND_LENGTH_MAX = 60
 """How many characters of an invalid value an error shows."""
 BLANKS = string.whitespace + "\N{NO-BREAK SPACE}\N{ZERO WIDTH SPACE}\N{BYTE ORDER MARK}"
-QUOTES = "\"'\u201c\u201d\u2018\u2019"
-"""Includes the curly quotes that come with text copied from a document."""
 
-_QUOTED = re.compile("\"[^\"]*+\"|'[^']*+'|\u201c[^\u201c\u201d]*+\u201d|\u2018[^\u2018\u2019]*+\u2019")
-_ITEM = re.compile(rf"[ \t]*+(?:[^,\n={QUOTES}]*+=[ \t]*+)?(?:{_QUOTED.pattern})[^,\n]*+|[^,\n]++")
+_QUOTATION_MARKS = tuple("\"'\u201c\u201d\u2018\u2019")
+"""A path, an address or a tag key that starts with one of these was quoted by mistake, and is rejected."""
+_QUOTED = re.compile("\"[^\"]*+\"|'[^']*+'")
+_ITEM = re.compile(rf"""[ \t]*+(?:[^,\n="']*+=[ \t]*+)?(?:{_QUOTED.pattern})[^,\n]*+|[^,\n]++""")
 """An item of a list. A quote protects commas only at the start of the item or of its value, so O'Brien needs none."""
 _SEVERAL_TAGS = re.compile(r"[\w.-]*+(?>[,; ] ?\w[\w.-]*+=[\w.-]++)++")
 """A value such as `web,zone=a`, which may be meant as the rest of a list of tags."""
@@ -54,7 +54,7 @@ def _mask_string(found: re.Match[str]) -> str:
 
 
 def unquote(text: str) -> str:
-    """Remove the whitespace around a value, and then one pair of quotes that encloses all of it."""
+    """Remove the whitespace around a variable's value, and then one pair of straight quotes that encloses all of it."""
     text = text.strip(BLANKS)
     return text[1:-1] if _QUOTED.fullmatch(text) else text
 
@@ -65,28 +65,28 @@ def reject_comment(text: str) -> None:
         raise ValueError(f"{quote_value(text)} includes a comment: move it to its own line, or quote the value")
 
 
-def split_items(text: str, last: re.Pattern[str] | None = None) -> list[str]:
-    """Split a text at commas and line breaks outside quotes. Items are unquoted, and empty ones are dropped.
+def find_items(text: str, last: re.Pattern[str] | None = None) -> list[str]:
+    """Split a text at commas and line breaks outside quotes. Items are trimmed, and empty ones are dropped.
 
-    An unquoted item that starts with a match of `last` extends to the end of the text.
+    An item that starts with a match of `last` extends to the end of the text.
     """
     items: list[str] = []
     for found in _ITEM.finditer(text):
         if last is not None and last.match(text, found.end() - len(found[0].lstrip(BLANKS))):
             return [*items, text[found.start() :].strip(BLANKS)]
-        if item := unquote(found[0]):
+        if item := found[0].strip(BLANKS):
             items.append(item)
     return items
 
 
-def split_list(text: str) -> list[str]:
-    """Like `split_items`, but quotes around the whole text enclose the list and not a single item."""
-    return split_items(unquote(text))
+def split_items(text: str, last: re.Pattern[str] | None = None) -> list[str]:
+    """Like `find_items`, but remove the quotes that protect an item's commas."""
+    return list(filter(None, map(unquote, find_items(text, last))))
 
 
 def check_one_address(text: str) -> None:
-    """Reject a list of addresses, or one with a leftover quote: the resolver would take either for a DNS name."""
-    if any(character in QUOTES for character in text):
+    """Reject a list of addresses, or one with a quote: the resolver would take either for a DNS name."""
+    if any(character in _QUOTATION_MARKS for character in text):
         raise ValueError(f"{quote_value(text)} is not host:port: it contains a quote")
     if re.search(r"[,;\s]", text):
         raise ValueError(f"{quote_value(text)} is not host:port: list each address separately")
@@ -95,21 +95,20 @@ def check_one_address(text: str) -> None:
 def split_tag(text: str, *, is_listed: bool = False) -> tuple[str, str]:
     """Split KEY=VALUE at the first equals sign. The value may be empty.
 
-    A flag's value is kept as written, apart from a line ending. It is trimmed and unquoted only if the key has to be
-    too, as in `role = "web"`, or if the tag `is_listed` in a variable, where quotes protect commas.
+    A flag's value is kept as written, apart from a line ending. It is trimmed only if the key has to be too, as in
+    `role = web`. If the tag `is_listed` in a variable, where quotes protect commas, both parts are unquoted.
     """
-    whole = text.strip(BLANKS)
-    written, equals, value = (whole[1:-1] if _QUOTED.fullmatch(whole) else text.rstrip("\r\n")).partition("=")
-    key = unquote(written)
+    written, equals, value = text.rstrip("\r\n").partition("=")
+    key = unquote(written) if is_listed else written.strip(BLANKS)
     if not equals or not key:
         advice = '; to put a comma in a value, write key="a,b"' if is_listed else ""
         raise ValueError(f"{quote_value(text)} is not key=value{advice}")
-    if key[0] in QUOTES or key[-1] in QUOTES:
-        raise ValueError(f"{quote_value(text)} has an unmatched quote")
-    if key == written and not is_listed:
-        return key, value
+    if key.startswith(_QUOTATION_MARKS) or key.endswith(_QUOTATION_MARKS):
+        raise ValueError(f"{quote_value(text)} is not key=value: remove the quotes from its key")
+    if not is_listed:
+        return key, value if key == written else value.strip(BLANKS)
     value = value.strip(BLANKS)
-    if value.startswith(('"', "\u201c")) and not _QUOTED.match(value):
+    if value.startswith('"') and not _QUOTED.match(value):
         raise ValueError(f"{quote_value(text)} has an unmatched quote")
     return key, unquote(value)
 
@@ -129,6 +128,8 @@ def read_path(text: str, *, holds_secret: bool = False) -> Path:
         raise ValueError(
             f"{quote_value(text)} is not a path: one of its components is longer than {FILE_NAME_LENGTH_MAX} characters"
         )
+    if text.startswith(_QUOTATION_MARKS):  # as a relative path, "/data" would silently select an empty directory
+        raise ValueError(f"{quote_value(text)} starts with a quote: remove the quotes, or write ./ before the path")
     if _CONTROL.search(text):
         raise ValueError(f"{quote_value(text)} is not a path: it contains a control character")
     try:
@@ -141,13 +142,4 @@ def read_path(text: str, *, holds_secret: bool = False) -> Path:
         raise ValueError(f"cannot expand {user}: there is no such user or home directory; use the full path") from None
 
 
-def unquote_path(text: str) -> str:
-    """Unquote a path, and reject a leftover quote, which would silently select another directory."""
-    path = unquote(text)
-    if (
-        path.startswith(tuple(QUOTES))
-        or path.endswith(('"', "\u201d"))
-        or (path.endswith("'") and path.count("'") == 1)
-    ):
-        raise ValueError(f"{quote_value(text)} has an unmatched quote")
-    return path
+unquote_path = unquote

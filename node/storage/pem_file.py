@@ -77,6 +77,6 @@ def _read(path: Path, size_max: int) -> tuple[str, os.stat_result]:
     if _DER_START.match(pem):
         raise BadPem(f"{path} is binary (DER or PKCS #12): convert it to PEM")
     try:
-        return decode_text(pem, errors="replace"), status
+        return decode_text(pem), status
     except EncodingError as error:
         raise BadPem(f"{path} is {error}") from None

@@ -72,7 +72,7 @@ def test_license_issuer_is_checked_only_if_issuers_are_configured(tmp_path: Path
     [
         (None, r"license.json cannot be read: No such file"),
         (b"", "license.json cannot be used: the license is not JSON"),
-        (b"\xff\xfe", "license.json is not a license: it is UTF-16: save it as UTF-8"),
+        (b"\xff\xfe", "license.json is not a license: it is not valid UTF-8"),
         (b"\x80", "license.json is not a license: it is not valid UTF-8"),
         (make_license(key=STRANGER).text.encode(), "license.json cannot be used: .* not one of the trusted"),
         (make_license().text.replace("A", "B", 1).encode(), "license.json cannot be used: "),

@@ -62,7 +62,7 @@ async def test_srv_failure_differs_from_absence(server, rcode, is_absent):
 
 
 async def test_file_with_comments_duplicates_and_a_bad_entry(tmp_path):
-    (file := tmp_path / "seeds").write_bytes(b"\xef\xbb\xbf# all\r\n127.0.0.2 # b\n\n[::1]:5, 127.0.0.2\n\xff:x\ngone")
+    (file := tmp_path / "seeds").write_bytes(b"\xef\xbb\xbf# all\r\n127.0.0.2 # b\n\n[::1]:5, 127.0.0.2\n?:x\ngone")
     assert await addresses(file) == ["127.0.0.2:7946", "[::1]:5"]
 
 
@@ -124,13 +124,13 @@ async def test_join_request_cannot_name_a_source(tmp_path, server, monkeypatch):
         assert not server.queries
 
 
-async def test_seed_file_is_read_or_its_encoding_is_named(tmp_path):
+async def test_seed_file_is_read_only_as_utf_8(tmp_path):
     file = tmp_path / "seeds"
-    file.write_bytes(b'\xef\xbb\xbf127.0.0.2 # caf\xe9\r\n\xef\xbb\xbf"127.0.0.3"\r\n\r\n')
+    file.write_bytes(b'\xef\xbb\xbf127.0.0.2 # caf\xc3\xa9\r\n\xef\xbb\xbf"127.0.0.3"\r\n\r\n')
     assert await addresses(file) == ["127.0.0.2:7946", "127.0.0.3:7946"]
-    for encoding in ("utf-16", "utf-16-be"):
-        file.write_text("127.0.0.2\n", encoding)
-        with pytest.raises(InvalidRequest, match="UTF-16"):
+    for encoding in ("utf-16", "latin-1"):
+        file.write_text("127.0.0.2 # café\n", encoding)
+        with pytest.raises(InvalidRequest, match="save it as UTF-8"):
             await addresses(file)
 
 

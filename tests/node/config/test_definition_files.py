@@ -256,7 +256,6 @@ def test_no_file_ends_in_a_traceback(tmp_path: Path, suffix, clean):
         ("a.hcl", 'job "a" {\n  type = var.type\n  service {\n    name = "a"\n  }\n}'),
         ("a.hcl", 'service "web" { policy = "write" }'),
         ("a.hcl", 'name = "volume"'),
-        ("a.hcl", 'service { name = "web" port = 81 }'),
         ("a.JSON", "{"),
         ("a.TOML", "["),
     ],
@@ -267,6 +266,13 @@ def test_other_file_in_the_directory_gets_a_warning(tmp_path, name, text):
     defined = load_config({"config_dir": (str(tmp_path),)}, {"HOME": "/h"}).definitions
     assert [service.port for service in defined.services] == [80]
     assert name in defined.warnings[0]
+
+
+def test_service_that_is_defined_in_hcl_and_json_is_an_error(tmp_path):
+    (tmp_path / "web.json").write_text(json.dumps({"service": WEB}))
+    (tmp_path / "a.hcl").write_text('service { name = "web" port = 81 }')
+    with pytest.raises(ConfigError, match=r"web\.json.*defined twice, also in .*a\.hcl"):
+        load_config({"config_dir": (str(tmp_path),)}, {"HOME": "/h"})
 
 
 @pytest.mark.parametrize(

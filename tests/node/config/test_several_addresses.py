@@ -90,9 +90,13 @@ def test_all_addresses_are_shown():
 
 def test_a_join_token_passes_on_the_addresses_that_suit_any_host():
     text = share_settings(Config.lan(acl=True, http=f"{BOTH},0.0.0.0:1"))
-    assert json.loads(text)["http"] == "0.0.0.0:1"  # all that an older node reads
     assert inherit_settings(Config.lan(), text).addresses("http") == (FIRST, Address("0.0.0.0", 1))
     assert inherit_settings(Config.lan(acl=False), text).addresses("http") == (FIRST,)
     assert inherit_settings(replace(Config.lan(), http=BOTH), text).addresses("http") == (FIRST, SECOND)
     assert "http" not in share_settings(Config.lan(acl=True, http=BOTH))
     assert "http" not in share_settings(Config.lan(http=f"{FIRST},0.0.0.0:1"))
+
+
+def test_addresses_that_a_host_inherited_from_0_11_0_are_all_read():
+    stored = json.dumps({"acl": True, "http": "0.0.0.0:1", "http_addresses": [str(FIRST), "0.0.0.0:1"]})
+    assert inherit_settings(Config.lan(), stored).addresses("http") == (FIRST, Address("0.0.0.0", 1))

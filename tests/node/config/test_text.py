@@ -24,17 +24,49 @@ CLEAN = {
 }  # fmt: skip
 UNQUOTED = [setting for setting in SETTINGS if setting.kind is not Kind.HANDLERS]  # a script's quotes are its own
 VARIABLES = {setting.variable: CLEAN[setting.kind] for setting in UNQUOTED}
-FORMS = ('"{}"', "'{}'", "{}\r", '"{}"\r', " {} ", "{}\n", "\u201c{}\u201d", "\ufeff{}\xa0")
+FORMS = ('"{}"', "'{}'", "{}\r", '"{}"\r', " {} ", "{}\n", "\ufeff{}\xa0")
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_every_setting_ignores_quotes_and_whitespace(form):
+def test_every_variable_ignores_quotes_and_whitespace(form):
     clean = load_config({}, VARIABLES)
     assert load_config({}, {name: form.format(text) for name, text in VARIABLES.items()}) == clean
-    texts = {setting: form.format(CLEAN[setting.kind]) for setting in UNQUOTED}
-    assert load_config({one.key: (text,) if one.kind in MANY else text for one, text in texts.items()}, {}) == clean
     empty = dict.fromkeys([*VARIABLES, "SHOAL_CONFIG", "SHOAL_CONFIG_DIR"], form.format(""))
     assert load_config({}, HOME | empty) == load_config({}, HOME)
+
+
+def _flag(setting, text):
+    return {setting.key: (text,) if setting.kind in MANY else text}
+
+
+@pytest.mark.parametrize("form", ["{}\r", " {} ", "{}\n"])
+def test_every_flag_ignores_whitespace(form):
+    flags = {}
+    for setting in UNQUOTED:
+        flags |= _flag(setting, form.format(CLEAN[setting.kind]))
+    assert load_config(flags, {}) == load_config({}, VARIABLES)
+
+
+@pytest.mark.parametrize("form", ['"{}"', "'{}'", "\u201c{}\u201d", "\u2018{}\u2019"])
+def test_quotes_that_are_not_removed_are_an_error_except_in_free_text(form):
+    """Otherwise `--data-dir="/x"` in a manifest would start a new member in a directory named `"`."""
+    for setting in UNQUOTED:
+        text = form.format(CLEAN[setting.kind])
+        sources = {setting.flag: (_flag(setting, text), HOME)}
+        if not form.isascii():
+            sources[setting.variable] = ({}, HOME | {setting.variable: text})
+        for name, (flags, environ) in sources.items():
+            if setting.kind in (Kind.TEXT, Kind.SECRET):
+                assert getattr(load_config(flags, environ), setting.key) == text
+            else:
+                with pytest.raises(ConfigError, match=f"^{name}: "):
+                    load_config(flags, environ)
+
+
+@pytest.mark.parametrize("path", ["/srv/James'", '/srv/19"', "/srv/\u201cnew\u201d", "/srv/a\xa0b", "./'a'"])
+def test_path_may_contain_quotes(path):
+    assert load_config({"data_dir": path}, HOME).data_dir == Path(path)
+    assert load_config({}, {"SHOAL_DATA_DIR": path}).data_dir == Path(path)
 
 
 @pytest.mark.parametrize("form", FORMS)
@@ -49,7 +81,12 @@ def test_first_variable_of_a_file_with_a_byte_order_mark_counts():
     assert load_config({}, {"\ufeffSHOAL_DATA_DIR": "/x", **HOME}).data_dir == Path("/x")
 
 
-@pytest.mark.parametrize("text", ["a:1,b", " a:1 , b, ", '"a:1","b"', "'a:1', 'b'", '"a:1, b"', "a:1\r\nb\r\n"])
+@pytest.mark.parametrize("text", ['"a:1","b"', "'a:1', 'b'", '"a:1, b"'])
+def test_items_of_a_variable_may_be_quoted(text):
+    assert load_config({}, HOME | {"SHOAL_JOIN": text}).join == ("a:1", "b")
+
+
+@pytest.mark.parametrize("text", ["a:1,b", " a:1 , b, ", "a:1\r\nb\r\n"])
 def test_list_is_split_in_every_source(text):
     assert load_config({}, HOME | {"SHOAL_JOIN": text}).join == ("a:1", "b")
     assert load_config({"join": (text,)}, HOME).join == ("a:1", "b")
@@ -141,9 +178,9 @@ def test_type_error_says_what_was_found(text, message, tmp_path):
 @pytest.mark.parametrize(
     ("key", "text"),
     [
-        *(("data_dir", text) for text in ('"/x', '/x"', "'/x", "/x'", '"/x" # state', "/x\ry", "~nosuchuser/x")),
+        *(("data_dir", text) for text in ('"/x', "'/x", '"/x" # state', "/x\ry", "~nosuchuser/x")),
         *(("join", text) for text in ("a;b", '"a', '["a"]')),
-        *(("tags", text) for text in ('"a=1', 'a = "1', " =1")),
+        *(("tags", text) for text in ('"a=1', " =1")),
         ("config", "~nosuchuser/x"),
         ("config_dir", "~nosuchuser/x"),
     ],
@@ -156,6 +193,8 @@ def test_malformed_value_is_rejected_with_its_source(key, text):
 
 
 def test_ambiguous_value_is_rejected():
+    with pytest.raises(ConfigError, match=r"^SHOAL_TAGS.*unmatched quote"):
+        load_config({}, HOME | {"SHOAL_TAGS": 'a="1'})
     with pytest.raises(ConfigError, match=r"^SHOAL_DATA_DIR"):
         load_config({}, {"SHOAL_DATA_DIR": "/x # state"})
     assert load_config({}, {"SHOAL_DATA_DIR": '"/x # 2"'}).data_dir == Path("/x # 2")

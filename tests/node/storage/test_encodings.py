@@ -1,4 +1,4 @@
-"""Files as editors save them: each is read like a clean one, or rejected with the name of its encoding."""
+"""Files as editors save them: each is read like a clean one, or rejected with the advice to save it as UTF-8."""
 
 import ssl
 
@@ -19,7 +19,6 @@ TOKEN = "a" * 64
 SAVED = {
     "bom": lambda text: text.encode("utf-8-sig"),
     "comment": lambda text: f"# Zürich\n{text}".encode(),
-    "latin-1": lambda text: f"# Zürich\n{text}".encode("latin-1"),
     "notepad": lambda text: f"# Zürich\n{text}".replace("\n", "\r\n").encode("utf-8-sig"),
 }
 READERS = {
@@ -71,13 +70,13 @@ def test_token_files_are_read_as_saved(name, tmp_path):
 
 
 @pytest.mark.parametrize("name", READERS)
-def test_wide_encodings_are_named(name, clean, tmp_path):
-    for encoding in ("UTF-16", "UTF-16-LE", "UTF-16-BE", "UTF-32", "UTF-32-BE"):
-        with pytest.raises((BadPem, ClientError, StoreError, InvalidRequest), match=encoding[:6]):
-            READERS[name](_write(tmp_path / name, clean[name].encode(encoding)))
+def test_other_encodings_are_rejected(name, clean, tmp_path):
+    for encoding in ("UTF-16", "UTF-32", "Latin-1"):
+        with pytest.raises((BadPem, ClientError, StoreError, InvalidRequest), match="save it as UTF-8"):
+            READERS[name](_write(tmp_path / name, f"# Zürich\n{clean[name]}".encode(encoding)))
 
 
 @pytest.mark.parametrize("name", ["cluster.key", "shoal.toml"])
 def test_invalid_byte_is_located(name, clean, tmp_path):
     with pytest.raises(InvalidRequest, match=r"UTF-8.*line 2"):
-        READERS[name](_write(tmp_path / name, b"\n" + SAVED["latin-1"](clean[name])))
+        READERS[name](_write(tmp_path / name, "\n".encode("utf-8-sig") + f"# é\n{clean[name]}".encode("latin-1")))

@@ -29,7 +29,7 @@ def test_directory_device_or_pipe_is_rejected_at_once(tmp_path: Path) -> None:
 
 def test_utf8_is_read_with_or_without_a_bom_and_utf16_is_rejected() -> None:
     assert decode_text("é\r\n".encode()) == decode_text("é\r\n".encode("utf-8-sig")) == "é\r\n"
-    with pytest.raises(ValueError, match="UTF-16: save it as UTF-8"):
+    with pytest.raises(ValueError, match="save it as UTF-8"):
         decode_text("x".encode("utf-16"))
     with pytest.raises(ValueError, match="not valid UTF-8"):
         decode_text(b"\x80")

@@ -133,9 +133,9 @@ def test_oversized_file_or_directory_is_rejected_as_a_secret(tmp_path: Path) -> 
 
 
 def test_secret_is_read_as_editors_save_it():
-    secret = b'#"open sesame" \xe9 '
+    secret = b'#"open sesame" \xc3\xa9 '
     for form in (b"%s", b"%s\n", b"\xef\xbb\xbf%s\r\n", b"%s\n\n", b"\r\n%s\r\n \r\n"):
         assert decode_secret(form % secret) == secret
     assert decode_secret(b"\xef\xbb\xbf\r\n") == b""
-    with pytest.raises(EncodingError, match="UTF-16"):
+    with pytest.raises(EncodingError, match="save it as UTF-8"):
         decode_secret("sesame".encode("utf-16"))

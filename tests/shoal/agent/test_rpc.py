@@ -46,7 +46,7 @@ def test_the_secret_may_come_from_any_editor(tmp_path):
     config = Config.lan(data_dir=tmp_path, rpc_auth_file=secret_file(tmp_path, b"\xef\xbb\xbfsesame\r\n\r\n"))
     assert read_rpc_secret(config, config.http) == b"sesame"
     secret_file(tmp_path, "sesame".encode("utf-16"))
-    with pytest.raises(InvalidRequest, match="UTF-16"):
+    with pytest.raises(InvalidRequest, match="save it as UTF-8"):
         read_rpc_secret(config, config.http)
 
 

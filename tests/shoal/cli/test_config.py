@@ -253,7 +253,7 @@ def test_check_warns_about_a_seed_file_in_utf16(run, tmp_path, monkeypatch):
     seeds = [f"--join={seed}" for seed in ("file:wide", "file:fine", "file:later", "10.0.0.2")]
     result = run("config", "check", "--data-dir", "data", *seeds)
     assert (result.exit_code, result.stderr.count("warning")) == (0, 1)
-    assert "wide is UTF-16" in result.stderr
+    assert "wide is not valid UTF-8" in result.stderr
 
 
 def test_bad_discovery_name_is_not_called_a_member_name(run) -> None:

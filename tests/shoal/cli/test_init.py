@@ -32,7 +32,7 @@ def snapshot(directory):
     }
 
 
-@pytest.mark.parametrize("name", ["a/b", 'it\'s "my" \\ $HOME {é} 🐟'])
+@pytest.mark.parametrize("name", ["a/b", 'it\'s "my" \\ $HOME {é} 🐟', "my\xa0cluster", "James'"])
 def test_the_printed_command_loads_secure_settings_from_any_directory(tmp_path, monkeypatch, name):
     monkeypatch.chdir(tmp_path)
     result = run_init(name)
@@ -124,3 +124,11 @@ def test_a_failed_write_is_rolled_back(tmp_path, monkeypatch, name, below):
     before = snapshot(tmp_path)
     monkeypatch.setattr(file, "create_file", create_file)
     assert (run_init(tmp_path / below).exit_code, snapshot(tmp_path)) == (1, before)
+
+
+@pytest.mark.parametrize("name", ["a\nb", "caf\udce9"])
+def test_directory_that_a_configuration_cannot_name_is_rejected(tmp_path, monkeypatch, name):
+    monkeypatch.setattr(Path, "absolute", lambda path: tmp_path / name / path)  # not every file system allows the name
+    result = run_init("prod")
+    assert (result.exit_code, list(tmp_path.iterdir())) == (1, [])
+    assert "choose another directory" in result.output
