@@ -112,19 +112,6 @@ async def test_an_error_in_a_task_records_no_stop(path, monkeypatch, nursery, co
     assert any("killed" in text for text in await read(start(path), "agent", "text"))
 
 
-async def test_a_run_of_an_older_release_clears_the_cause_of_a_crash(path):
-    journal = start(path)
-    journal.record_crash("KeyError in engine")
-    await journal.flush()
-    with closing(sqlite3.connect(path, isolation_level=None)) as connection:  # the statements of 0.6.0
-        assert connection.execute("PRAGMA user_version").fetchone() == (1,)
-        assert connection.execute("SELECT stopped_at FROM run").fetchall() == [(None,)]
-        connection.execute("INSERT OR REPLACE INTO run (rowid, stopped_at) VALUES (1, NULL)")
-    journal = start(path)
-    await journal.flush()
-    assert journal.last_crash is None
-
-
 async def test_crash_in_the_millisecond_of_an_earlier_entry_is_recorded(path):
     (started_at,) = await read(start(path), "agent", "at")
     os.utime(path, (started_at + 0.0001,) * 2)

@@ -166,12 +166,13 @@ def test_record_that_fits_has_room_for_every_refutation() -> None:
     It grows by the start of a twin, and by its incarnation's rise since the start, as after a clock that was ahead.
     """
     engine = started(ME, None, PEER.record(FIRST))
-    size = 0
-    with pytest.raises(InvalidRequest, match=r"does not fit.*older release"):
-        for size in range(1_000):
-            tags = {"a": "x" * min(size, 255), "b": "x" * max(0, size - 255)}
-            engine.check_tags(tags, ())
-            engine.set_tags(0.0, tags, ())
+
+    def fits(size: int) -> bool:
+        engine.set_tags(0.0, {"a": "x" * min(size, 255), "b": "x" * max(0, size - 255)}, ())
+        return not engine.local.large_tags
+
+    size = next(size for size in range(1_000) if not fits(size))
+    assert fits(size - 1)
     assert engine.local.record.capabilities
     deliver_claim(engine, 0.0, ME.record(FIRST + (1 << 40), begun=FIRST, start=(1 << 64) - 1))
     assert len(engine.local.record.tags[0][1] + engine.local.record.tags[1][1]) == size - 1
