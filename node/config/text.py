@@ -140,6 +140,3 @@ def read_path(text: str, *, holds_secret: bool = False) -> Path:
     except RuntimeError:
         user = quote_value(text.partition("/")[0])
         raise ValueError(f"cannot expand {user}: there is no such user or home directory; use the full path") from None
-
-
-unquote_path = unquote

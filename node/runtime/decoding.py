@@ -4,13 +4,11 @@
 class EncodingError(ValueError):
     """The bytes are not UTF-8. The message continues a sentence that starts with "the file is"."""
 
-    encoding = ""
 
-
-def decode_text(raw: bytes, errors: str = "strict") -> str:
+def decode_text(raw: bytes) -> str:
     """Decode UTF-8, with or without a byte order mark. Raises EncodingError for anything else."""
     try:
-        return raw.decode("utf-8-sig", errors)
+        return raw.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
         raise EncodingError(f"not valid UTF-8 (line {line}): save it as UTF-8") from None

@@ -7,7 +7,7 @@ import click
 
 from shoal.cli.init import CA_KEY
 from shoal.cli.output import print_table, print_text
-from shoal.cli.parameter import PathParam
+from shoal.cli.parameter import PathParam, VariableOption
 from shoal.cli.root import Failure
 from shoal.client.token_file import find_in_data_dir
 from shoal.node.storage.backup import restore_backup, write_backup
@@ -30,7 +30,7 @@ _REMEDIES = {
 @click.command()
 @click.argument("file", type=PathParam())
 @click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), show_envvar=True,
-              help="The agent's data directory.")  # fmt: skip
+              cls=VariableOption, help="The agent's data directory.")  # fmt: skip
 def backup(file: Path, data_dir: Path | None) -> None:
     """Back up a node's state and keys to FILE.
 
@@ -60,7 +60,8 @@ def backup(file: Path, data_dir: Path | None) -> None:
 @click.command()
 @click.argument("file", type=PathParam())
 @click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), required=True,
-              show_envvar=True, help="Target directory; must be empty or not exist.")  # fmt: skip
+              show_envvar=True, cls=VariableOption,
+              help="Target directory; must be empty or not exist.")  # fmt: skip
 def restore(file: Path, data_dir: Path) -> None:
     """Restore a node from the backup FILE into an empty data directory.
 

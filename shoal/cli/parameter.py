@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from shoal.node.config.text import check_one_address, doubt_tag, read_path, split_tag, unquote, unquote_path
+from shoal.node.config.text import BLANKS, check_one_address, doubt_tag, read_path, split_tag, unquote
 from shoal.protocol.address import split_host_port
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ class AddressParam(click.ParamType):  # type: ignore[type-arg]  # not generic be
         self._default_port = default_port
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        text = unquote(str(value))
+        text = str(value).strip(BLANKS)
         try:
             check_one_address(text)
             _, port = split_host_port(text, self._default_port)
@@ -80,7 +80,7 @@ class PathParam(click.ParamType):  # type: ignore[type-arg]  # not generic befor
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> Path | None:
         try:
-            if text := unquote_path(str(value)):
+            if text := str(value).strip(BLANKS):
                 return read_path(text, holds_secret=param is not None and param.name == "token_file")
         except ValueError as error:
             self.fail(str(error), param, ctx)

@@ -21,7 +21,7 @@ from shoal.client.local_agent import find_certificate, find_local_agent
 from shoal.client.response import Cause, Response, find_cause
 from shoal.client.token_file import find_owning_directory, find_token
 from shoal.client.tolerant import read_tolerantly
-from shoal.node.config.text import unquote
+from shoal.node.config.text import BLANKS
 from shoal.node.version import VERSION
 from shoal.protocol.escape import escape
 
@@ -115,7 +115,7 @@ def connection_options(command: Callable[..., None]) -> Callable[..., None]:
 def connect(ctx: click.Context) -> Client:
     """Create the client from a command's options. Raises a usage error, or ClientError for an unusable token file."""
     given = ctx.params
-    url = unquote(given["url"])
+    url = given["url"].strip(BLANKS)
     data_dir = given["data_dir"]
     if ctx.get_parameter_source("url") is ParameterSource.DEFAULT:
         url, data_dir = find_local_agent(data_dir or find_owning_directory(given["token_file"]))
@@ -135,7 +135,7 @@ def connect(ctx: click.Context) -> Client:
 
 def _choose_token(ctx: click.Context, url: str, data_dir: Path | None) -> tuple[str, str]:
     """Return the token and its origin. Flags override variables, and a token overrides a token file."""
-    token = unquote(ctx.params["token"] or "")
+    token = (ctx.params["token"] or "").strip(BLANKS)
     file = ctx.params["token_file"]
     typed = {
         name
@@ -156,15 +156,16 @@ _OPTIONS = (
     click.option("--token", metavar="TOKEN", envvar="SHOAL_TOKEN", default="", show_envvar=True, cls=VariableOption,
                  help="API token. Defaults to the admin token of the agent on this machine."),
     click.option("--token-file", metavar="FILE", envvar="SHOAL_TOKEN_FILE", type=PathParam(), show_envvar=True,
-                 help="Read the token from FILE, which must not be readable by other users."),
+                 cls=VariableOption, help="Read the token from FILE, which must not be readable by other users."),
     click.option("--data-dir", metavar="DIR", envvar="SHOAL_DATA_DIR", type=PathParam(), show_envvar=True,
-                 help="The agent's data directory, which contains admin.token."),
+                 cls=VariableOption, help="The agent's data directory, which contains admin.token."),
     click.option("--ca-file", metavar="FILE", envvar="SHOAL_CA_FILE", type=PathParam(), show_envvar=True,
+                 cls=VariableOption,
                  help="CA certificate (PEM) for verifying an https:// agent. The local agent needs none."),
     click.option("--client-cert", metavar="FILE", envvar="SHOAL_CLIENT_CERT", type=PathParam(), show_envvar=True,
-                 help="Client certificate (PEM), if the agent requires one."),
+                 cls=VariableOption, help="Client certificate (PEM), if the agent requires one."),
     click.option("--client-key", metavar="FILE", envvar="SHOAL_CLIENT_KEY", type=PathParam(), show_envvar=True,
-                 help="Private key (PEM) for --client-cert, if it is in a separate file."),
+                 cls=VariableOption, help="Private key (PEM) for --client-cert, if it is in a separate file."),
 )  # fmt: skip
 AGENT_OPTIONS = frozenset({"url", "token", "token_file", "data_dir", "ca_file", "client_cert", "client_key"})
 """The parameter names of these options."""

@@ -10,7 +10,7 @@ from shoal.client import token_file
 from shoal.client.error import ClientError
 from shoal.client.exchange import DEFAULT_URL, HttpClient
 from shoal.client.token_file import candidate_directories, find_owning_directory, find_token
-from shoal.node.config.text import read_path, unquote, unquote_path
+from shoal.node.config.text import read_path, unquote
 from shoal.node.storage.http_url import read_certificate, read_url
 
 C = TypeVar("C", bound=HttpClient)
@@ -47,7 +47,7 @@ def client_from_environ(cls: type[C], environ: Mapping[str, str]) -> C:
 
     def path(variable: str) -> Path | None:
         try:
-            text = unquote_path(environ.get(variable, ""))
+            text = unquote(environ.get(variable, ""))
             return read_path(text, holds_secret=variable == "SHOAL_TOKEN_FILE") if text else None
         except ValueError as error:
             raise ClientError(f"{variable}: {error}") from None

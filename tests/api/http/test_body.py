@@ -23,7 +23,6 @@ async def test_byte_order_mark_is_ignored(path):
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
 @pytest.mark.parametrize("path", BODIES)
-async def test_utf_16_is_named(path, encoding):
+async def test_utf_16_is_rejected(path, encoding):
     answer = await fetch_consul(MemoryNode(), "PUT", path, headers=ADMIN, body=BODIES[path].encode(encoding))
     assert answer.status == 400
-    assert b"UTF-16" in answer.body

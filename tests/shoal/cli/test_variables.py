@@ -36,7 +36,7 @@ def test_tag_value_is_sent_as_written(run, agent, value, is_doubted):
 def test_tags_are_trimmed(run, agent):
     agent.answer("PUT /v1/cluster/tags", {"tags": {}})
     assert (
-        run("tags", "--set", "role = web", "--set", 'a = "1,2"', "--delete", " b, c", "--delete", '"d "').exit_code == 0
+        run("tags", "--set", "role = web", "--set", "a = 1,2", "--delete", " b, c", "--delete", '"d "').exit_code == 0
     )
     assert agent.last().body == {"set": {"role": "web", "a": "1,2"}, "delete": ["b", "c", "d "]}
 
