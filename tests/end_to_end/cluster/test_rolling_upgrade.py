@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from shoal.benchmarks.release import commit_of, previous_release
 from shoal.client.http import Client
 from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
 from shoal.simulations.processes.child import child_environ, start_child
@@ -20,8 +21,6 @@ from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
 
-FIRST = "b199f18a27fa51b60302810be0e22b3b73fa4741"
-"""The commit that froze version 1 of the protocol."""
 LATER = (sys.executable, str(Path(__file__).with_name("later_agent.py")))
 STRANGER = "01M7YK369WX3QVW8RXX885F0H2"
 
@@ -29,10 +28,10 @@ Command = tuple[str, ...]
 
 
 @pytest.fixture(scope="module")
-def first(tmp_path_factory: pytest.TempPathFactory) -> Command:
-    """Install the wheel of the commit that froze version 1; return its `shoal`."""
-    folder = tmp_path_factory.mktemp("first")
-    install(export(FIRST, folder), folder)
+def released(tmp_path_factory: pytest.TempPathFactory) -> Command:
+    """Install the wheel of the previous release; return its `shoal`."""
+    folder = tmp_path_factory.mktemp("released")
+    install(export(commit_of(previous_release()), folder), folder)
     return (str(folder / "environment" / "bin" / "shoal"),)
 
 
@@ -91,9 +90,9 @@ def publish_all(cluster: Cluster, consul: str) -> None:
 
 
 @pytest.mark.long
-def test_ten_agents_of_the_first_wheel_are_upgraded_and_rolled_back(first: Command, tmp_path: Path) -> None:
-    """The oldest build that speaks wire version 1 works beside the next version."""
-    events = upgrade_and_roll_back(first, tmp_path, agents=10, monitored=2)
+def test_ten_agents_of_the_released_wheel_are_upgraded_and_rolled_back(released: Command, tmp_path: Path) -> None:
+    """The previous release works beside the next version."""
+    events = upgrade_and_roll_back(released, tmp_path, agents=10, monitored=2)
     assert events.count("member-leave") > 10
     assert "member-failed" not in events
 
