@@ -39,7 +39,7 @@ async def test_join_limits_concurrent_attempts(node: Node, monkeypatch: pytest.M
         return Attempt(peer=MemberId(bytes(16)))
 
     monkeypatch.setattr(node.dialer, "join", join_address)
-    attempts = await node.join([f"127.0.0.1:{port}" for port in range(1, 65)], timeout=0.3)
+    attempts = await node.join([f"127.0.0.1:{port}" for port in range(1, 65)], timeout_s=0.3)
     assert sorted(address.port for address in tried) == list(range(1, JOINS_AT_ONCE_MAX + 3))
     assert [attempt.joined for attempt in attempts] == [True, True] + [False] * 62
     assert attempts[2].reason == "127.0.0.1:3 did not respond within 0.3 s"
