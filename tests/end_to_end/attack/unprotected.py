@@ -1,6 +1,6 @@
 """Agents with one protection removed, to show that the attack which it stops is one.
 
-`python -m tests.end_to_end.attack.unprotected PROTECTION PYTHON -m shoal ARGUMENTS...` stands before an agent's command.
+`python -m tests.end_to_end.attack.unprotected PROTECTION PYTHON -m shoal ARGUMENTS...` wraps the command of an agent.
 """
 
 import sys
