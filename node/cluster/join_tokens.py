@@ -5,8 +5,8 @@ can therefore present the token again until it expires, and a crash of the issue
 
 An expelled host may still have a token, so a token never yields a key that follows a revocation newer than itself.
 Each token lists the revocations that preceded it and the keys that it may hand over. A new key is either added to that
-list or revokes the token. The evidence arrives with the key, so an issuer that was away or restored from a backup
-reaches the same result, whatever its clock says.
+list or revokes the token. The evidence arrives with the key, so an issuer that was away reaches the same result,
+whatever its clock says.
 """
 
 import logging

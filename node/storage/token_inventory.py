@@ -1,4 +1,4 @@
-"""Lists the tokens of every kind in a data directory whose node is not running."""
+"""Lists the tokens that the HTTP API accepts, in a data directory whose node is not running."""
 
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
@@ -12,7 +12,7 @@ from shoal.node.storage.tokens import ADMIN_SCOPE, ADMIN_TOKEN_NAME, hash_secret
 class ListedToken(NamedTuple):
     """A token without its secret."""
 
-    kind: Literal["admin", "local", "join", "cluster"]
+    kind: Literal["admin", "local", "cluster"]
     id: str
     name: str
     allows: str
@@ -20,15 +20,12 @@ class ListedToken(NamedTuple):
 
 
 def list_tokens(store: Store) -> Iterator[ListedToken]:
-    """Yield the tokens that are not revoked, used up or marked as expired. The caller checks `expires_at`."""
+    """Yield the tokens that are not revoked. The caller checks `expires_at`."""
     if secret := read_admin_token(store.path.parent):  # at the next start, the file overrides the table
         yield ListedToken("admin", token_id(hash_secret(secret)), ADMIN_TOKEN_NAME, ADMIN_SCOPE, None)
     for local in store.load_tokens():
         if local.name != ADMIN_TOKEN_NAME:
             yield ListedToken("local", token_id(local.hash), local.name, ",".join(local.scopes), local.expires_at)
-    for join in store.load_join_tokens():
-        if not join.is_revoked and not join.is_expired and (unused := join.uses - len(join.used_by)) > 0:
-            yield ListedToken("join", join.id, "-", f"{unused} of {join.uses} uses", join.expires_at)
     if cluster_id := find_cluster(store):
         for grant in (record.grant for record in store.load_token_records(cluster_id) if not record.is_revoked):
             yield ListedToken("cluster", grant.id, grant.name, ",".join(grant.scopes), grant.expires_ms / 1000)

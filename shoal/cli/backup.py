@@ -22,7 +22,6 @@ from shoal.protocol.ulid import format_ulid
 _REMEDIES = {
     "admin": "delete admin.token from the data directory before you start the agent",
     "local": "shoal token revoke ID",
-    "join": "shoal join-token revoke ID",
     "cluster": "shoal token revoke ID",
 }
 
@@ -69,6 +68,7 @@ def restore(file: Path, data_dir: Path) -> None:
     the restored node while the original is running.
 
     A restore undoes the revocations made since the backup, so the command lists the tokens that are valid afterward.
+    Join tokens are not restored.
 
     \b
     Example:
@@ -85,6 +85,7 @@ def restore(file: Path, data_dir: Path) -> None:
         )
     )
     print_text("A backup has no configuration files: start the agent with the same --config and flags as the original.")
+    print_text("Join tokens are not restored: run `shoal join-token create` for hosts that have yet to join.")
     _print_tokens(restored.tokens)
     print_text(
         "Until it syncs with a member, this node also lacks later key rotations, and later revocations of members and "
@@ -97,7 +98,7 @@ def _print_tokens(tokens: list[ListedToken]) -> None:
     rows = []
     for kind, id, name, allows, expires_at in valid:
         rows.append((kind, id, name, allows, "never" if expires_at is None else format_utc(int(expires_at) * 1000)))
-    print_text("These tokens are now valid, even if they were revoked or used up after the backup:")
+    print_text("These tokens are now valid, even if they were revoked after the backup:")
     print_table(("Kind", "ID", "Name", "Allows", "Expires"), rows)
     if expired := len(tokens) - len(valid):
         print_text(f"Not shown: {expired} that expired according to this machine's clock.")

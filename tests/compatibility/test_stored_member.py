@@ -67,8 +67,11 @@ def check_settings(agent, expected):
     assert agent.client("").exchange("GET", "/v1/cluster/members").status == 401
 
 
-def check_tokens(agent, expected):
-    assert without_new_fields(tokens(agent.get), expected["tokens"]) == expected["tokens"]
+def check_tokens(agent, expected, source):
+    kept = expected["tokens"] | ({"join": {}} if source == "backup" else {})  # a restore drops join tokens
+    listed = tokens(agent.get)
+    assert without_new_fields(listed, kept) == kept
+    assert listed["join"].keys() == kept["join"].keys()
     for kind, status in (("valid", 200), ("revoked", 401)):
         assert agent.client(expected["secrets"][kind]).exchange("GET", "/v1/cluster/members").status == status
 
@@ -102,10 +105,11 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
                 wait_until("the agent has loaded its HTTP API", agent.view, 60)
                 check_members(agent, expected["members"])
                 check_settings(agent, expected["settings"])
-                check_tokens(agent, expected)
+                check_tokens(agent, expected, source)
                 if source == "data directory":  # a backup omits the journal
                     check_journal(agent, expected["journal"])
-            check_join_tokens_are_redeemed(agent, expected["join_secrets"])
+            if source == "data directory":
+                check_join_tokens_are_redeemed(agent, expected["join_secrets"])
         finally:
             agent.kill()
 

@@ -16,6 +16,7 @@ from shoal.node.config.config import Config
 from shoal.node.config.inherited import inherit_settings, share_settings
 from shoal.node.config.parse import ConfigError
 from shoal.node.startup import bring_up, open_node
+from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.key_file import write_key_file
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.license.signing_key import format_public_key
@@ -172,6 +173,20 @@ async def test_identity_that_may_have_spent_the_token_survives_a_later_rejection
         await refusal(config("new", join_token=text))
     async with joined(config("new", join_token=text)):
         pass
+
+
+async def test_token_that_was_revoked_after_a_backup_is_not_restored(config, tmp_path):
+    async with bring_up(config("issuer")) as issuer:
+        address = str(issuer.address)
+        text, token = await issuer.join_tokens.create()
+        write_backup(tmp_path / "issuer", tmp_path / "backup")
+        await issuer.join_tokens.revoke(token.id)
+    restore_backup(tmp_path / "backup", tmp_path / "restored")
+    async with bring_up(config("restored", bind=address)) as restored:
+        assert "create another" in await refusal(config("new", join_token=text))
+        assert restored.join_tokens.list() == ()
+        async with bring_up(config("new", join_token=(await restored.join_tokens.create())[0])):
+            pass
 
 
 @pytest.mark.slow

@@ -39,11 +39,9 @@ async def _make_tokens(directory):
     (admin,) = state.tokens.list()
     secret, local = await state.tokens.create("deploy", ["service:write"], None)
     _, expired = await state.tokens.create("expired", ["admin"], 0.001)
-    valid = {"admin": admin.id, "local": local.id, "join": "aaaaaaaa"}
-    hidden = [secret, expired.id, (directory / "admin.token").read_text().strip(), "bbbbbbbb", "cccccccc", "ssss"]
-    joins = {"a": {}, "b": {"is_revoked": True}, "c": {"used_by": {"id": "n2"}}, "d": {"is_expired": True}}
-    for digit, fields in joins.items():
-        state.store.put_join_token(digit * 8, StoredJoinToken(digit * 8, b"s" * 32, "", now, now + 600, 1, **fields))
+    valid = {"admin": admin.id, "local": local.id}
+    hidden = [secret, expired.id, (directory / "admin.token").read_text().strip(), "aaaaaaaa", "ssss"]
+    state.store.put_join_token("aaaaaaaa", StoredJoinToken("aaaaaaaa", b"s" * 32, "", now, now + 600, 1))
     cluster, times = state.keyring.cluster_id, {"created_ms": now * 1000, "expires_ms": (now + 600) * 1000}
     key = SigningKey.generate(os.urandom)
     for is_revoked in (True, False):
@@ -61,7 +59,7 @@ def test_restore_lists_the_valid_tokens_without_their_secrets(run, tmp_path):
     rows = [line.split()[:2] for line in output.splitlines()]
     assert [tuple(row) for row in rows if row[0] in valid] == list(valid.items())
     assert [text for text in hidden if text in output] == []
-    assert all(f"shoal {command}" in output for command in ("token revoke", "join-token revoke", "keys list"))
+    assert all(f"shoal {command}" in output for command in ("token revoke", "join-token create", "keys list"))
 
 
 @pytest.mark.parametrize(

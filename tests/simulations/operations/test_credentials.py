@@ -248,7 +248,8 @@ STATES = [
 # A credential works afterward exactly if it was valid, but for those that only their issuer knows about.
 LOCAL = [LocalToken, DashboardToken, JoinToken]
 LOST = {(kind, "valid", lost_database) for kind in LOCAL}
-REVIVED = {(kind, "revoked", older_restore) for kind in [AdminToken, *LOCAL]}
+LOST |= {(JoinToken, "valid", restore), (JoinToken, "valid", older_restore)}
+REVIVED = {(kind, "revoked", older_restore) for kind in [AdminToken, LocalToken, DashboardToken]}
 
 
 @pytest.mark.slow
