@@ -74,6 +74,8 @@ def test_pod_uses_its_primary_address(stack, tmp_path, hosts):
 def test_host_needs_no_address_settings(stack, tmp_path, hosts, advertised):
     configure(*hosts)
     subprocess.run([*COMMAND, "init", tmp_path / "etc"], env=child_environ(), check=True, timeout=60)
+    settings = tmp_path / "etc/shoal.toml"  # serve other hosts at the suggested address, which depends on this host's
+    settings.write_text(settings.read_text().replace("#http = ", "http = "))
     listening, _ = start(stack, tmp_path, {"SHOAL_CONFIG": str(tmp_path / "etc/shoal.toml")})
     assert listening["advertise"] == str(Address(advertised, 7946))
     assert request(f"http://{Address(advertised, 4646)}", "GET", "/readyz", timeout_s=20).status == 200

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from shoal.agent.dry_run import check_start
 from shoal.cli import init as init_module
 from shoal.cli.root import shoal
+from shoal.node.config.inherited import inherit_settings, share_settings
 from shoal.node.config.load import load_config
 from shoal.node.storage import file
 from shoal.node.storage.key_file import read_signing_key
@@ -43,10 +44,18 @@ def test_the_printed_command_loads_secure_settings_from_any_directory(tmp_path, 
     config = load_config({"config": path}, {"HOME": str(tmp_path)})
     check_start(config)
     assert config.key_file == tmp_path / name / "cluster.key"
-    assert (config.acl, config.cluster_tokens, config.join_requires_token, config.offer_metrics) == (True,) * 4
-    assert str(config.http) == "0.0.0.0:4646"
+    assert (config.acl, config.cluster_tokens, config.join_requires_token) == (True,) * 3
     operator = read_signing_key(tmp_path / name / "operator.key")
     assert config.revocation_operator_key == format_public_key(operator.public_key)
+
+
+@pytest.mark.parametrize(("flags", "http"), [([], "127.0.0.1:4646"), (["--tls"], "0.0.0.0:4646")])
+def test_other_hosts_are_served_only_with_tls(tmp_path, flags, http):
+    assert CliRunner().invoke(shoal, ["init", str(tmp_path), *flags]).exit_code == 0
+    first = load_config({"config": tmp_path / "shoal.toml"}, {"HOME": str(tmp_path)})
+    joined = inherit_settings(load_config({}, {"HOME": str(tmp_path)}), share_settings(first, "CA" if flags else None))
+    for config in (first, joined):
+        assert (str(config.http), config.offer_metrics) == (http, bool(flags))
 
 
 def test_the_tls_lines_are_valid_when_uncommented(tmp_path):
