@@ -1,7 +1,9 @@
 """IP addresses with ports: parsing, formatting and normalization."""
 
+import re
 from collections.abc import Iterable
-from ipaddress import IPv6Address, ip_address
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import NamedTuple
 
 from shoal.protocol.characters import is_printable
@@ -12,6 +14,11 @@ PORT_MAX = 65_535
 PORT_LENGTH_MAX = 5
 QUOTED_LENGTH_MAX = 300
 """Characters of the input in an error message: enough for the longest host name and a port."""
+NAME_LENGTH_MAX = 253
+"""The length of a domain name without its trailing dot."""
+
+_C_INTEGER = re.compile(r"(0x[0-9a-f]+)|(0[0-7]*)|[1-9][0-9]{0,9}", re.IGNORECASE)
+"""Hexadecimal, octal or decimal."""
 
 
 class Address(NamedTuple):
@@ -96,7 +103,8 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
     """Split "host:port", "[v6]:port", "host" or a bare IPv6 address. The host may be a DNS name.
 
     Raises:
-        ValueError: the host is missing or invalid, the port is out of range, or there is neither a port nor a default.
+        ValueError: the host is missing or invalid (see `check_host`), the port is out of range, or there is neither a
+            port nor a default.
     """
     host, port_text = _split(text.strip())
     if not host:
@@ -104,14 +112,75 @@ def split_host_port(text: str, default_port: int | None = None) -> tuple[str, in
     resembles_url = any(char in text for char in "/@?#")
     if resembles_url or not is_printable(host) or " " in host:
         raise ValueError(f"{_quote(text)} is not host:port")
+    check_host(host, has_port=bool(port_text))
     if not port_text:
         if default_port is None:
             raise ValueError(f"{_quote(text)} has no port: use host:port")
         return host, default_port
-    is_number = port_text.isascii() and port_text.isdigit() and len(port_text) <= PORT_LENGTH_MAX
-    if not is_number or int(port_text) > PORT_MAX:
+    if not _is_port(port_text):
         raise ValueError(f"invalid port {port_text[:16]!r}: must be 0 to {PORT_MAX}")
     return host, int(port_text)
+
+
+def check_host(host: str, *, has_port: bool = False) -> None:
+    """Reject a number that the system's resolver would read as an IPv4 address, such as `8500`, `0x7f` or `10.1`.
+
+    Someone who writes `8500` means a port, but the connection, and any token in it, would go to 0.0.33.52. Larger
+    numbers are ordinary names to the resolver, and stay valid: a container's ID may have no letters.
+
+    Args:
+        host: without brackets or a port.
+        has_port: whether a port was written after it, or cannot be. The number is then not offered as a port.
+
+    Raises:
+        ValueError: the host is such a number.
+    """
+    address = _read_like_inet_aton(encode_host(host))
+    if address is None or str(address) == encode_host(host):
+        return
+    if not has_port and (advice := suggest_loopback(host)):
+        raise ValueError(f"{_quote(host)} is not a host: {advice}")
+    raise ValueError(
+        f"{_quote(host)} is not a host, and would be read as {address}: "
+        "write a name, or an IP address as four decimal numbers without leading zeros"
+    )
+
+
+def suggest_loopback(text: str) -> str:
+    """Return advice for a port that was written in place of an address, or "" for any other text."""
+    if _is_port(text) and int(text):
+        return f"for that port on this machine, write 127.0.0.1:{int(text)}"
+    return ""
+
+
+def encode_host(host: str) -> str:
+    """Encode a host name with IDNA, as the socket module does, or return it unchanged if that fails.
+
+    Python's codec maps characters as Go does. It takes quadratic time, so overlong names are not attempted.
+    """
+    if not host.isascii() and len(host) <= NAME_LENGTH_MAX:
+        with suppress(UnicodeError):
+            return host.encode("idna").decode()
+    return host
+
+
+def _read_like_inet_aton(host: str) -> IPv4Address | None:
+    """Read one to four numbers with dots between them. Each is a byte, except the last, which fills the rest."""
+    numbers = []
+    for part in host.split(".", 3):
+        found = _C_INTEGER.fullmatch(part)
+        if found is None:
+            return None
+        numbers.append(int(part, 16 if found[1] else 8 if found[2] else 10))
+    *leading, last = numbers
+    try:
+        return IPv4Address(bytes(leading) + last.to_bytes(4 - len(leading), "big"))
+    except (ValueError, OverflowError):
+        return None
+
+
+def _is_port(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) <= PORT_LENGTH_MAX and int(text) <= PORT_MAX
 
 
 def _quote(text: str) -> str:

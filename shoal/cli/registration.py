@@ -5,6 +5,7 @@ from contextlib import contextmanager, suppress
 from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import click
 from click.core import ParameterSource
@@ -14,6 +15,7 @@ from shoal.cli.parameter import AddressParam, DurationParam, PathParam, TagParam
 from shoal.cli.root import Failure
 from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
 from shoal.client.error import NOT_STORED, ClientError, RefusedError
+from shoal.protocol.address import check_host
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.escape import escape
 from shoal.protocol.url_mask import mask_url
@@ -101,6 +103,10 @@ def _read_flags(**flags: Any) -> dict[str, Any]:
         if not url.lower().startswith(("http://", "https://")):
             message = f"{mask_url(url)!r} does not start with http:// or https://"
             raise click.BadParameter(message, param_hint="--check-http")
+        with suppress(ValueError):  # a check accepts more URLs than urlsplit does
+            parts = urlsplit(url)
+            _check_host(parts.hostname or "", "--check-http", has_port=parts.port is not None)
+    _check_host(flags["address"], "--address", has_port=True)
     if ":" in (address := flags["address"]):
         try:
             IPv6Address(address)
@@ -119,6 +125,13 @@ def _read_flags(**flags: Any) -> dict[str, Any]:
         "meta": dict(flags["meta"]),
         "checks": checks,
     }
+
+
+def _check_host(host: str, option: str, *, has_port: bool) -> None:
+    try:
+        check_host(host, has_port=has_port)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint=option) from None
 
 
 @click.command()

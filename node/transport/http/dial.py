@@ -17,14 +17,12 @@ from shoal.node.process.inherited import close_in_children
 from shoal.node.runtime.host import run_in_thread
 from shoal.node.runtime.shortage import NoThread, find_shortage
 from shoal.node.transport.http.lookups import isolated_lookups
-from shoal.protocol.address import PORT_MAX, format_host_port
+from shoal.protocol.address import NAME_LENGTH_MAX, PORT_MAX, check_host, format_host_port, suggest_loopback
 from shoal.protocol.error import first_error
 from shoal.protocol.url_mask import mask_url
 
 LOOPBACK: Final = ("127.0.0.1", "::1")
 """Tried in this order if the host is empty."""
-NAME_LENGTH_MAX: Final = 253
-"""The length of a domain name without its trailing dot."""
 _ADDRESS: Final = re.compile(r"(?:\[([^\[\]]*)\]|([^:\[\]]*)):([^:\[\]]*)")
 _LABEL: Final = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\Z")
 _QUAD: Final = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9}){3}\Z")
@@ -92,7 +90,7 @@ def split_address(text: str) -> tuple[str, str]:
     match = _ADDRESS.fullmatch(text)
     shown = mask_url(text)
     if match is None or shown != text:  # later errors would quote a URL's secrets as the host or the port
-        raise ValueError(f"address {shown}: expected host:port, or [host]:port for IPv6")
+        raise ValueError(f"address {shown}: expected host:port, or [host]:port for IPv6{_advice(text)}")
     return match[1] or match[2] or "", match[3]
 
 
@@ -101,17 +99,13 @@ def join_address(host: str, port: str) -> str:
     return f"[{host}]:{port}" if ":" in host or "%" in host else f"{host}:{port}"
 
 
-def encode_host(host: str) -> str:
-    """Encode a host name with IDNA, or return it unchanged if that fails.
-
-    Python's codec maps characters as Go does. It takes quadratic time, so overlong names are not attempted.
-    """
-    if host.isascii() or len(host) > NAME_LENGTH_MAX:
-        return host
+def is_unusable_number(host: str) -> bool:
+    """Return whether `dial` rejects a host because only the system's resolver would read it as an IP address."""
     try:
-        return host.encode("idna").decode()
-    except UnicodeError:
-        return host
+        check_host(host)
+    except ValueError:
+        return not _read_quad(host)
+    return False
 
 
 async def _read_port(text: str) -> int:
@@ -138,15 +132,25 @@ def _hosts_to_try(text: str) -> tuple[str, ...]:
     """Normalize a host. Raises ValueError unless it is empty, an IP address or a plausible domain name."""
     if not text:
         return LOOPBACK
-    if _QUAD.match(text) and max(numbers := [int(number) for number in text.split(".")]) <= 255:
-        return (".".join(map(str, numbers)),)  # leading zeros do not mean octal
+    if quad := _read_quad(text):
+        return (quad,)
     with suppress(ValueError):
         address = IPv6Address(text)
         return (text if address.is_link_local or address.is_multicast else text.partition("%")[0],)
     name = text.removesuffix(".")
-    if len(name) <= NAME_LENGTH_MAX and all(map(_LABEL.match, name.split("."))) and name.strip("0123456789."):
-        try:
-            socket.inet_aton(name)
-        except OSError:
-            return (text,)
-    raise ValueError(f"lookup {text}: no such host")
+    is_plausible = len(name) <= NAME_LENGTH_MAX and all(map(_LABEL.match, name.split(".")))
+    if is_plausible and name.strip("0123456789.") and not is_unusable_number(name):
+        return (text,)
+    raise ValueError(f"lookup {text}: no such host{_advice(text)}")
+
+
+def _read_quad(text: str) -> str:
+    """Normalize four decimal numbers, or return "" for any other text. As in Go, leading zeros do not mean octal."""
+    if _QUAD.match(text) and max(numbers := [int(number) for number in text.split(".")]) <= 255:
+        return ".".join(map(str, numbers))
+    return ""
+
+
+def _advice(text: str) -> str:
+    advice = suggest_loopback(text)
+    return f" ({advice})" if advice else ""

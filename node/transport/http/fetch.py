@@ -17,7 +17,6 @@ from shoal.node.transport.http.dial import (
     NAME_LENGTH_MAX,
     DialError,
     dial,
-    encode_host,
     join_address,
     reason_of,
     split_address,
@@ -26,6 +25,7 @@ from shoal.node.transport.http.proxy import find_proxy
 from shoal.node.transport.http.response_head import HttpError, ResponseHead
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.node.transport.http.url import BadUrl, Url
+from shoal.protocol.address import encode_host
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.url_mask import MASK, mask_url
 

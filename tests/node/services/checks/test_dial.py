@@ -10,7 +10,7 @@ import trio
 
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.tcp import check_tcp
-from shoal.node.transport.http.dial import encode_host
+from shoal.protocol.address import encode_host
 from shoal.protocol.catalog.check import CheckStatus
 from tests.node.services.checks.sample import definition
 
