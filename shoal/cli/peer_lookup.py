@@ -1,4 +1,4 @@
-"""Resolves a peer's name to its ID.
+"""Resolves a peer's name to its ID, and confirms its revocation.
 
 A name can pass to another node while the user is looking at an older list. Irreversible commands therefore reject a
 name that recently belonged to another node, and show the ID for confirmation before they accept any other name.
@@ -24,6 +24,10 @@ from shoal.protocol.license.utc_time import DAY_S
 from shoal.protocol.ulid import parse_ulid
 
 PEERS_PATH = "/v1/peers"
+ROTATION_CHOICE = (
+    "--rotate to replace the cluster key (new hosts then need the new key file), "
+    "or --keep-key to keep it (the host can then join again under a new ID)"
+)
 SAME_START_S = 2.0
 """Members that the agent first saw this close together were already in the cluster when it joined."""
 EVENTS_SILENCE_MAX_S = 2.0
@@ -70,6 +74,38 @@ def confirm_id(session: Session, text: str, answer: str | None) -> str:
     elif answer.upper() != peer_id:
         raise Failure(f"{shown} is {peer_id} at {address}, not {answer}: nothing was done")
     return peer_id
+
+
+def find_live(rows: Sequence[MemberAnswer], id: str) -> MemberAnswer | None:
+    """Return the member with this ID if it is alive or suspect, as one that is restarting also is."""
+    return next((row for row in rows if row["id"] == id.upper() and row["status"] in ("alive", "suspect")), None)
+
+
+def choose_rotation(session: Session, id: str, *, may_prompt: bool, is_signed: bool) -> bool:
+    """Return whether to rotate the cluster key when a peer is revoked, for a user who has not said.
+
+    Neither choice is safe for a live peer. If the key is kept, the host can join again. If it is rotated, the key in
+    launch templates goes stale.
+
+    Raises:
+        Failure: the peer may be live, and nobody can be asked.
+    """
+    try:
+        peer = find_live(session.client.members()["members"], id)
+    except UnreachableError:
+        raise
+    except ClientError as error:
+        state = f"cannot tell whether {id} is live ({error})"
+    else:
+        # Without the operator's signature, the agent refuses to revoke itself, and says what to do instead.
+        if peer is None or (peer["is_local"] and not is_signed):
+            return False
+        state = f"{peer['name']} is live"
+    if not (may_prompt and _is_interactive()):
+        raise Failure(f"{state}, so nothing was done: add {ROTATION_CHOICE}")
+    print_text(f"{escape(state)}. With the current cluster key, the host can join again under a new ID.", err=True)
+    print_text("If you rotate the key, update the key file in your launch templates afterward.", err=True)
+    return click.confirm("Rotate the cluster key?", default=None, err=True)
 
 
 def check_joined_since(rows: Sequence[MemberAnswer], id: str, without: Sequence[str], *, may_prompt: bool) -> None:

@@ -89,8 +89,8 @@ def test_a_token_is_all_that_a_host_needs(start, etc, server):
     assert not [file for file in n2.data_dir.iterdir() if file.is_file() and secret in file.read_bytes()]
 
     operator = ("--operator-key", str(etc / "operator.key"))
-    assert "ca.key" not in _run(n2, "peers", "delete", n3.id, *operator).stderr
-    assert "n1 has ca.key" in _run(n2, "peers", "delete", n1.id, *operator).stderr
+    assert "ca.key" not in _run(n2, "peers", "delete", n3.id, "--keep-key", *operator).stderr
+    assert "n1 has ca.key" in _run(n2, "peers", "delete", n1.id, "--keep-key", *operator).stderr
 
 
 def test_local_commands_work_over_tls_before_and_after_the_first_certificate(start, etc, tmp_path):

@@ -318,7 +318,7 @@ def test_revocation_and_reinstatement_require_the_operator_signature(tmp_path: P
         ):
             assert code(answer) == (422, "OPERATOR_KEY_REQUIRED")
             assert "--operator-key" in answer.json()["error"]
-        refused = first.shoal("peers", "delete", third.id)
+        refused = first.shoal("peers", "delete", third.id, "--keep-key")
         assert (refused.returncode, "must be signed with the operator key" in refused.stderr) == (1, True)
 
         lax = AgentProcess("n4", cluster.directory, ("--key-file", str(cluster.key_file), "--profile", "local"))
@@ -333,9 +333,9 @@ def test_revocation_and_reinstatement_require_the_operator_signature(tmp_path: P
 
         stranger = tmp_path / "stranger.key"
         assert run_shoal("keys", "operator", str(stranger)).returncode == 0
-        wrong = first.shoal("peers", "delete", third.id, "--operator-key", str(stranger))
+        wrong = first.shoal("peers", "delete", third.id, "--keep-key", "--operator-key", str(stranger))
         assert (wrong.returncode, "the revocation was rejected" in wrong.stderr) == (1, True)
-        assert first.shoal("peers", "delete", third.id, "--operator-key", str(key_file)).returncode == 0
+        assert first.shoal("peers", "delete", third.id, "--keep-key", "--operator-key", str(key_file)).returncode == 0
         wait_until("n3 is revoked", lambda: is_revoked(third, first, second))
         wait_until("n3 logs it", lambda: REVOKED in third.messages())
         answer = second.ask("POST", PEERS, body={"address": third.gossip})

@@ -259,7 +259,7 @@ COMMANDS = {
     "license show {files}/license": "license",
     "license verify {files}/license": "license",
     "license apply {files}/license": "license",
-    f"peers delete {ID_2} --operator-key {{files}}/issuer": "issuer",
+    f"peers delete {ID_2} --keep-key --operator-key {{files}}/issuer": "issuer",
     f"peers revoke {ID_2} --operator-key {{files}}/issuer": "issuer",
     "members --data-dir {files}/dir": "dir/admin.token",
     "members --token-file {files}/token": "token",

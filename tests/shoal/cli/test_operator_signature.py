@@ -49,6 +49,7 @@ def _open(agent: FakeAgent) -> Revocation:
 
 def _set_revocations(agent: FakeAgent, *arguments: dict[str, Any]) -> None:
     agent.answer("GET /v1/cluster/identity", {"peer_id": ID_2, "cluster_id": ID_1})
+    agent.answer(f"GET {MEMBERS}", {"index": 1, "members": []})
     agent.answer(f"GET {REVOCATIONS}", {"revocations": list(arguments)})
     agent.answer(f"POST {REVOCATIONS}", revocation(ID_3, issuer=ID_2))
 
@@ -98,7 +99,7 @@ def test_invalid_operator_key_is_reported_without_quoting_it(
     agent: FakeAgent, run: Run, operator_key: Path, spoil: Callable[[Path], object], expected: str
 ) -> None:
     spoil(operator_key)
-    result = run("peers", "delete", ID_3, "--operator-key", str(operator_key))
+    result = run("peers", "delete", ID_3, "--keep-key", "--operator-key", str(operator_key))
     assert result.exit_code == 1
     assert expected in result.stderr
     assert str(operator_key) in result.stderr

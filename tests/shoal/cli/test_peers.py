@@ -124,7 +124,7 @@ def test_peers_delete_accepts_a_name_that_changed_hands_with_its_suffix(agent: F
     former = member(ID_3, "n2", "left", changed_at=moment(time.time())) | {"name": f"n2~{ID_3[-4:]}"}
     _listing(agent, member(ID_2, "n2"), former)
     agent.routes[f"DELETE {PEERS}/{ID_2}"] = Reply(204)
-    run("peers", "delete", f"n2~{ID_2[-4:]}", "--yes", ID_2)
+    run("peers", "delete", f"n2~{ID_2[-4:]}", "--yes", ID_2, "--keep-key")
     assert agent.last().method == "DELETE"
 
 
@@ -145,7 +145,7 @@ def test_peers_delete_by_name_requires_yes_with_the_id_in_scripts(agent: FakeAge
         refused = run("peers", "delete", "n2", *arguments)
         assert (refused.exit_code, refused.stderr) == (1, f"shoal: {sentence}\n")
     assert {asked.method for asked in agent.asked} == {"GET"}
-    assert run("peers", "delete", "n2", "--yes", ID_2.lower()).stdout == f"{ID_2} is revoked\n"
+    assert run("peers", "delete", "n2", "--yes", ID_2.lower(), "--keep-key").stdout == f"{ID_2} is revoked\n"
     assert run("peers", "delete", ID_2, "--yes", ID_3).exit_code == 1
 
 
@@ -156,7 +156,7 @@ def test_peers_delete_by_name_prompts_on_a_terminal(
     _listing(agent, member(ID_2, "n2"))
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
     monkeypatch.setattr(peer_lookup, "_is_interactive", lambda: True)
-    result = run("peers", "delete", "n2", typed=typed)
+    result = run("peers", "delete", "n2", "--keep-key", typed=typed)
     assert result.exit_code == code
     assert f"n2 is {ID_2} at 127.0.0.1:7942\nRevoke it? [y/N]: " in result.stderr
     assert ("nothing was done" in result.stderr) is bool(code)
@@ -174,7 +174,7 @@ def test_peers_delete_rejects_a_name_reused_within_a_day(agent: FakeAgent, run: 
         assert (result.exit_code, result.stderr) == (1, sentence)
     _listing(agent, member(ID_2, "n2"), member(ID_3, "n2~8X41", "left", changed_at=moment(hour_ago - 86_400)))
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
-    assert run("peers", "delete", "n2", "--yes", ID_2).exit_code == 0
+    assert run("peers", "delete", "n2", "--yes", ID_2, "--keep-key").exit_code == 0
 
 
 def test_invalid_peer_id_in_a_response_is_never_used_in_a_path(agent: FakeAgent, run: Run) -> None:
@@ -186,6 +186,7 @@ def test_invalid_peer_id_in_a_response_is_never_used_in_a_path(agent: FakeAgent,
 
 
 def test_deleting_the_local_peer_suggests_remove_self(agent: FakeAgent, run: Run) -> None:
+    _listing(agent, member(ID_1, "n1", is_local=True))
     sentence = "this is the local peer: use DELETE /v1/peers/self"
     agent.answer(f"DELETE {PEERS}/{ID_1}", {"error": sentence, "code": "CANNOT_DELETE_LOCAL"}, 422)
     assert "this is the local peer: use `shoal peers remove-self`" in run("peers", "delete", ID_1).stderr
@@ -244,10 +245,83 @@ def test_peers_remove_self_explains_how_to_rejoin(agent: FakeAgent, run: Run) ->
 # --- revoking ---------------------------------------------------------------------------------------
 
 
-def test_peers_delete_changes_no_key(agent: FakeAgent, run: Run) -> None:
+def _changes(agent: FakeAgent) -> list[str]:
+    return [asked.path for asked in agent.asked if asked.method != "GET"]
+
+
+LIVE = {
+    "alive": member(ID_2, "n2"),
+    "suspect": member(ID_2, "n2", "suspect"),
+    "restarting": member(ID_2, "n2", "suspect", restarting_until=moment(1_700_000_060)),
+}
+
+
+@pytest.mark.parametrize("state", LIVE)
+@pytest.mark.parametrize(
+    "words", [("delete", ID_2), ("delete", ID_2.lower()), ("delete", "n2", "--yes", ID_2), ("revoke", ID_2)]
+)
+def test_script_must_choose_what_becomes_of_the_key(
+    agent: FakeAgent, run: Run, state: str, words: tuple[str, ...]
+) -> None:
+    _listing(agent, LIVE[state])
+    result = run("peers", *words)
+    assert (result.exit_code, result.stdout, _changes(agent)) == (1, "", [])
+    assert "--rotate" in result.stderr
+    assert "--keep-key" in result.stderr
+
+
+def test_peer_may_be_live_if_the_members_cannot_be_read(agent: FakeAgent, run: Run) -> None:
+    result = run("peers", "delete", ID_2)
+    assert (result.exit_code, _changes(agent)) == (1, [])
+    assert "--keep-key" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "typed", "changes"),
+    [
+        ((), "y\n", [f"{PEERS}/{ID_2}", ROTATE]),
+        ((), "n\n", [f"{PEERS}/{ID_2}"]),
+        ((), "\ny\n", [f"{PEERS}/{ID_2}", ROTATE]),  # neither choice is the default
+        (("--yes", ID_2), "y\n", []),
+        (("--rotate", "--keep-key"), "y\n", []),
+    ],
+)
+def test_terminal_is_asked_what_becomes_of_the_key(
+    agent: FakeAgent,
+    run: Run,
+    monkeypatch: pytest.MonkeyPatch,
+    options: tuple[str, ...],
+    typed: str,
+    changes: list[str],
+) -> None:
+    _listing(agent, member(ID_2, "n2"))
     agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
-    assert run("peers", "delete", ID_2).stdout == f"{ID_2} is revoked\n"
-    assert json.loads(run("peers", "delete", ID_2, "--json").stdout) == {"deleted": True}
+    agent.answer(f"POST {ROTATE}", {"key": "0a0b0c0d"})
+    monkeypatch.setattr(peer_lookup, "_is_interactive", lambda: True)
+    result = run("peers", "delete", ID_2, *options, typed=typed)
+    assert (result.exit_code == 0, _changes(agent)) == (bool(changes), changes)
+
+
+@pytest.mark.parametrize("command", ["delete", "revoke"])
+@pytest.mark.parametrize("listed", [[], [member(ID_2, "n2", "failed")]], ids=["unlisted", "failed"])
+def test_peer_that_is_down_needs_no_choice(
+    agent: FakeAgent, run: Run, command: str, listed: list[dict[str, Any]]
+) -> None:
+    _listing(agent, member(ID_3, "n3"), *listed)
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    agent.answer(f"POST {REVOCATIONS}", revocation(ID_2))
+    result = run("peers", command, ID_2)
+    assert (result.exit_code, len(_changes(agent))) == (0, 1)
+    assert "under a new ID" in result.stderr
+
+
+def test_keep_key_changes_no_key_and_says_what_the_host_can_do(agent: FakeAgent, run: Run) -> None:
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"deleted": True})
+    plain = run("peers", "delete", ID_2, "--keep-key")
+    assert plain.stdout == f"{ID_2} is revoked\n"
+    assert "under a new ID" in plain.stderr
+    assert f"shoal peers delete {ID_2} --rotate" in plain.stderr
+    assert json.loads(run("peers", "delete", ID_2, "--keep-key", "--json").stdout) == {"deleted": True}
     requests = {(asked.method, asked.path) for asked in agent.asked}
     assert requests == {("GET", MEMBERS), ("DELETE", f"{PEERS}/{ID_2}")}
 
