@@ -52,7 +52,8 @@ def test_event_cursors_are_restored(tmp_path, release, source):
 def test_queued_webhooks_are_delivered(tmp_path, release):
     """Only the data directory has them: a backup omits the queues, so that a restored node repeats no delivery."""
     config = tmp_path / "handlers.toml"
-    agent = AgentProcess("n1", tmp_path, ("--license", str(tmp_path / "first.license"), "--config", str(config)))
+    flags = ("--license", str(tmp_path / "first.license"), "--acl", "--config", str(config))
+    agent = AgentProcess("n1", tmp_path, flags)
     expected = unpack(release, "data directory", agent, tmp_path)
     with receiving_webhooks() as (address, received):
         config.write_text(HANDLERS.format(address=address))
