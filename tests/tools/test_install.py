@@ -1,12 +1,14 @@
-"""What `make up` and `make test` do when the lock has no wheel. The real pip reads an index in a directory."""
+"""What `make up` and `make test` do when a wheel is missing or the index fails. The real pip reads a local index."""
 
 import hashlib
 import os
 import shutil
 import sys
 import tarfile
+import threading
 import venv
 import zipfile
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -18,6 +20,8 @@ from tests.support.programs import run
 pytestmark = pytest.mark.end_to_end
 
 PROJECT = """
+[build-system]
+requires = ["builder>=1"]
 [project]
 dependencies = ["capped>=1,<3"]
 [dependency-groups]
@@ -33,6 +37,7 @@ class Project:
         self.index = directory / "index"
         self.index.mkdir()
         self.lock = ""
+        self.source = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": self.index.as_uri()}
         (directory / "pyproject.toml").write_text(PROJECT)
         venv.create(directory / "environment", symlinks=True)
         (self.packages,) = directory.glob("environment/lib/python*/site-packages")
@@ -62,11 +67,13 @@ class Project:
     def pin_source(self, name):
         self.pin(name, "2", self.add_source(name, "2"))
 
-    def install(self, *options):
+    def install(self, *options, silence_max_s=30):
         (self.directory / "test.lock").write_text(self.lock)
         environ = {name: value for name, value in os.environ.items() if not name.startswith("PIP_")}
-        environ |= {"PIP_CONFIG_FILE": os.devnull, "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": self.index.as_uri()}
-        command = ("environment/bin/python", ROOT / "tools/install.py", "test.lock", *options)
+        environ |= {"PIP_CONFIG_FILE": os.devnull, "PIP_NO_CACHE_DIR": "1", "no_proxy": "*", **self.source}
+        environ["PYTHONPATH"] = str(ROOT / "tools")
+        script = f"import install as i; i.RETRY_PAUSES_S = (0,); i.SILENCE_MAX_S = {silence_max_s}; i.main()"
+        command = ("environment/bin/python", "-c", script, "test.lock", *options)
         return run(*command, cwd=self.directory, env=environ)
 
     def installed(self):
@@ -156,6 +163,105 @@ def test_index_that_lags_behind_is_named(project):
     project.pin("lagging", "2", project.add_source("other", "2"))
     project.add_wheel("lagging", "1")
     assert "lacks lagging 2" in project.install().stderr
+
+
+def test_build_requirement_comes_from_the_other_lock(project):
+    runtime = project.lock
+    project.pin_wheel("builder")
+    project.pin_wheel("unwanted")
+    project.add_wheel("builder", "3")
+    (project.directory / "development.lock").write_text(project.lock)
+    project.lock = runtime
+    assert project.install("--build-lock", "development.lock").returncode == 0
+    assert project.installed() == {"first-2", "builder-2"}
+
+
+# --- an index that fails ---------------------------------------------------------------------------
+
+
+class IndexHandler(BaseHTTPRequestHandler):
+    """Serves a project's files. The server's `faults` has the statuses of the next responses to each path."""
+
+    def do_GET(self):
+        faults = self.server.faults.get(self.path)
+        status, body = (faults.pop(0), b"") if faults else (200, self._read())
+        self.send_response(status)
+        self.send_header("Content-Type", "text/html")
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("WWW-Authenticate", "Basic")
+        if self.server.retry_after:
+            self.send_header("Retry-After", self.server.retry_after)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def _read(self):
+        if not self.path.endswith("/"):
+            return (self.server.files / self.path[1:]).read_bytes()
+        return "".join(f'<a href="/{file.name}">file</a>' for file in self.server.files.iterdir()).encode()
+
+    def log_message(self, *_arguments):
+        pass
+
+
+@pytest.fixture
+def index(project):
+    """Serve the project's index on loopback, at a URL with credentials. It has a release newer than the lock."""
+    project.add_wheel("first", "3")
+    with HTTPServer(("127.0.0.1", 0), IndexHandler) as server:
+        server.files, server.faults, server.retry_after = project.index, {}, ""
+        server.name = f"127.0.0.1:{server.server_port}"
+        project.source = {"PIP_INDEX_URL": f"http://someone:hunter2@{server.name}/simple"}
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
+        yield server
+        server.shutdown()
+        thread.join()
+
+
+PAGE = "/simple/first/"
+WHEEL = "/first-2-py3-none-any.whl"
+
+
+def assert_blames_the_index(done, project, index):
+    assert (done.returncode, project.installed()) == (1, set())
+    assert index.name in done.stderr.splitlines()[-1]
+    assert not any(word in done.stdout + done.stderr for word in ("someone", "hunter2", "PYTHON="))
+
+
+@pytest.mark.parametrize(("path", "status"), [(PAGE, 429), (PAGE, 502), (WHEEL, 502)])
+def test_locked_release_is_installed_after_one_failed_request(project, index, path, status):
+    index.faults[path] = [status]
+    assert project.install().returncode == 0
+    assert project.installed() == {"first-2"}
+
+
+@pytest.mark.parametrize(
+    ("path", "statuses"), [(PAGE, [502, 502]), (PAGE, [401] * 9), (WHEEL, [401] * 9), (PAGE, [404]), (PAGE, [200])]
+)
+def test_index_that_fails_is_named_without_credentials(project, index, path, statuses):
+    """The 200 is an empty page."""
+    index.faults[path] = list(statuses)
+    assert_blames_the_index(project.install(), project, index)
+
+
+@pytest.mark.parametrize("path", [PAGE, WHEEL])
+def test_index_that_asks_for_a_long_wait_is_named(project, index, path):
+    index.faults[path], index.retry_after = [429], "3600"
+    assert_blames_the_index(project.install(silence_max_s=5), project, index)
+
+
+def test_optional_package_is_not_left_out_because_the_index_fails(project, index):
+    project.pin_wheel("gevent")
+    index.faults["/simple/gevent/"] = [502, 502]
+    assert_blames_the_index(project.install(), project, index)
+
+
+def test_missing_wheel_is_replaced_although_a_request_failed(project, index):
+    project.pin_source("capped")
+    project.add_wheel("capped", "2.5")
+    index.faults["/simple/capped/"] = [429]
+    assert project.install().returncode == 0
+    assert project.installed() == {"first-2", "capped-2.5"}
 
 
 # --- the Makefile's choice of an environment ------------------------------------------------------
