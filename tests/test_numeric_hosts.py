@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
@@ -10,6 +11,7 @@ from shoal.cli.root import shoal
 from shoal.client import Client, ClientError
 from shoal.kinship.values import read_address
 from shoal.node.config.config import SETTINGS
+from shoal.node.config.handler_spec import read_url
 from shoal.node.config.parse import ConfigError, read_text, read_value
 from shoal.node.config.schema import Kind, Setting
 from shoal.node.transport.http.dial import DialError, dial
@@ -121,3 +123,16 @@ def test_proxy_is_not_asked_to_resolve_a_number(monkeypatch: pytest.MonkeyPatch)
     assert find_proxy("http", "web.example:80") is not None
     assert find_proxy("http", "8500:80") is None
     assert find_proxy("http", "0x7f.1:80") is None
+
+
+def test_webhook_suggests_the_address() -> None:
+    with pytest.raises(ValueError, match=SUGGESTION):
+        read_url("http://8500/hook")
+
+
+def test_definition_still_loads_with_a_warning(tmp_path: Path) -> None:
+    file = tmp_path / "shoal.toml"
+    file.write_text('[[check]]\nname = "web"\nhttp = "http://8500/health"\ninterval = "5s"\n')
+    result = CliRunner().invoke(shoal, ["config", "check", "--config", str(file), "--data-dir", str(tmp_path / "data")])
+    assert result.exit_code == 0, result.output
+    assert "127.0.0.1:8500" in result.output
