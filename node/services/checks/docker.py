@@ -11,6 +11,7 @@ import trio
 
 from shoal.node.process.inherited import close_in_children
 from shoal.node.services.checks.result import CheckResult, Tail, critical, exited, timed_out, timeout_of
+from shoal.node.services.checks.secrets import secrets_of
 from shoal.node.transport.http.client import HttpClient, encode_request
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.response_head import HttpError
@@ -43,7 +44,7 @@ async def _run(definition: CheckDefinition) -> CheckResult:
     id = (await _call(f"/containers/{quote(definition.docker_container, safe='')}/exec", options)).get("Id")
     if not isinstance(id, str) or not id.isalnum():
         raise DockerError("Docker created an exec without an ID")
-    tail = Tail(definition.output_size)
+    tail = Tail(definition.output_size, secrets_of(definition))
     await _call(f"/exec/{id}/start", {"Detach": False, "Tty": False}, _Frames(tail).add)
     code = (await _call(f"/exec/{id}/json")).get("ExitCode")
     if type(code) is not int:

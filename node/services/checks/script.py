@@ -14,6 +14,7 @@ import trio
 from shoal.node.process.process_tree import ProcessTree
 from shoal.node.process.program import run_program
 from shoal.node.services.checks.result import CheckResult, Tail, critical, exited, timed_out, timeout_of
+from shoal.node.services.checks.secrets import secrets_of
 from shoal.node.transport.http.dial import reason_of
 from shoal.node.transport.http.throttle import ReadThrottle
 from shoal.protocol.catalog.definition import CheckDefinition
@@ -31,7 +32,7 @@ async def check_script(definition: CheckDefinition) -> CheckResult:
     pid = None if earlier_run is None else earlier_run.survivor()
     if pid is not None:
         return critical(f"process {pid} of an earlier run has timed out, and cannot be killed")
-    tail = Tail(definition.output_size)
+    tail = Tail(definition.output_size, secrets_of(definition))
     killed = ProcessTree()
     try:
         code = await run_program(definition.args, timeout_of(definition), partial(read_tail, tail), killed=killed)

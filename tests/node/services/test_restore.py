@@ -127,3 +127,24 @@ async def test_stored_output_of_an_earlier_release_is_masked(autojump_clock, fix
     await restart(fixture)
     outputs = [Check.decode("c", value).output for key, value in fixture.news if key == b"cc"]
     assert outputs[0] == "HTTP GET http://***@db/?***: 200 OK Output: "
+
+
+@pytest.mark.parametrize(
+    ("stored", "output", "shown"),
+    [
+        (
+            replace(BASE, http="http://db/9fK2mQ7xLp0aZr4T/up", headers=(("Authorization", ("Bearer s3cret",)),)),
+            "HTTP GET http://db/9fK2mQ7xLp0aZr4T/up: 200 OK Output: s3cret",
+            "HTTP GET http://db/***/up: 200 OK Output: ***",
+        ),
+        (KINDS[-1], 'Aliased check "up" failing: s3cret', 'Aliased check "up" failing: '),
+    ],
+    ids=["http", "alias"],
+)
+async def test_stored_output_loses_the_keys_of_paths_and_headers(autojump_clock, fixture, stored, output, shown):
+    await run_for_a_while(fixture, stored)
+    await execute(fixture.store, ("INSERT OR REPLACE INTO check_states VALUES ('c', 'passing', ?, 0.0)", (output,)))
+    fixture.outcomes.clear()
+    await restart(fixture)
+    outputs = [Check.decode("c", value).output for key, value in fixture.news if key == b"cc"]
+    assert outputs[0] == shown

@@ -1,0 +1,113 @@
+"""A key in a check's path or headers stays out of its output, and ordinary text stays readable."""
+
+import sys
+from base64 import b64encode
+
+import pytest
+
+from shoal.node.services.checks.http import check_http
+from shoal.node.services.checks.script import check_script
+from tests.api.http_client import fetch_consul
+from tests.api.memory_node import MemoryNode
+from tests.node.services.checks.sample import answer_with, definition, serving
+
+KEY = "9fK2mQ7xLp0aZr4T"
+BASIC = b64encode(b"monitor:s3cret!").decode()
+
+
+async def output_of(path, page, headers=()):
+    """Return the output of a check whose service rejects it with a page, without the address."""
+    async with serving(answer_with(f"HTTP/1.1 401 Unauthorized\r\n\r\n{page}".encode())) as server:
+        result = await check_http(definition(http=server.url(path), headers=tuple((n, (v,)) for n, v in headers)))
+    return result.output.removeprefix(f"HTTP GET {server.url('')}")
+
+
+@pytest.mark.parametrize(
+    ("path", "key"),
+    [
+        ("/{}/health", KEY),
+        ("/ping/{}", "123e4567-e89b-12d3-a456-426614174000"),
+        ("/v3/{}", "d41d8cd98f00b204e9800998ecf8427e"),
+        ("/{}/getMe", "bot123456:ABC-DEF1234ghIkl-zyx57W2v1u123ew11"),
+        ("/ping/{}", "x7Kq9ZpL2m"),
+        ("/ping/{}", "qwhdkzmvnrtp"),
+        ("/apikey/{}/up", "abc123"),
+        ("/up;jsessionid={}", KEY),
+    ],
+)
+async def test_key_in_the_path_is_masked(path, key):
+    shown = path.format("***")
+    output = await output_of(path.format(key), f"Cannot GET {path.format(key)}: bad {key}")
+    assert output == f"{shown}: 401 Unauthorized Output: Cannot GET {shown}: bad ***"
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("/health", "/api/v1/status", "/_cluster/health", "/.well-known/openid-configuration", "/-/healthy"),
+        *("/actuator/health/readiness", "/healthcheck.php", "/k8s-healthcheck", "/HealthCheckAPI", "/auth/health"),
+        *("/apis/metrics.k8s.io/v1alpha1", "/api/2024-01-15-preview/up", "/livenesshealthcheck", "/token/v2/ready"),
+        *("/%E3%83%98%E3%83%AB%E3%82%B9", "/nodes/192.168.100.200:8080", "/HTTPHealthMonitor", "/__lbheartbeat__"),
+    ],
+)
+async def test_ordinary_path_is_shown(path):
+    assert await output_of(path, path) == f"{path}: 401 Unauthorized Output: {path}"
+
+
+@pytest.mark.parametrize("method", ["GET", "A B"])
+async def test_error_has_no_part_of_the_key(method, closed_address):
+    for padding in range(0, 80, 8):  # errors shorten what they quote
+        result = await check_http(definition(http=f"http://{closed_address}{'/a' * padding}/{KEY * 2}", method=method))
+        assert KEY[:4] not in result.output + result.reason
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "page", "shown"),
+    [
+        ("Authorization", f"Bearer {KEY}", f"bad header: Bearer {KEY}", "bad header: Bearer ***"),
+        ("authorization", "s3cret", "bad s3cret", "bad ***"),
+        ("Authorization", f"Basic {BASIC}", f"{BASIC} is monitor:s3cret!", "*** is monitor:***"),
+        ("Proxy-Authorization", "basic bWU6eHk=", r"me:xy bWU6eHk\u003d", r"*** ***\u003d"),
+        ("Authorization", f'Token token="{KEY}", realm="ops"', f"{KEY} in ops", "*** in ops"),
+        ("X-Api-Key", "horse", "bad key horse, a%3Ahorse", "bad key ***, a%3A***"),
+        ("X-Api-Key", 'a"b"c', r'{"key":"a\"b\"c"}', '{"key":"***"}'),
+        ("Cookie", "theme=dark; sid=a1b2c3", "dark a1b2c3", "dark ***"),
+        ("X-Tenant", KEY, KEY, "***"),
+        ("X-Token", KEY, KEY + "." * 4_090, "***" + "." * 4_090),
+    ],
+    ids=lambda text: text[:16],
+)
+async def test_quoted_header_is_masked(name, value, page, shown):
+    assert await output_of("/", page, [(name, value)]) == f"/: 401 Unauthorized Output: {shown}"
+
+
+async def test_ordinary_words_and_headers_are_shown():
+    ordinary = [
+        ("Accept", "application/vnd.spring-boot.actuator.v3+json"),
+        ("Host", "web-7d9f8c6b5d-x2k4q.internal"),
+        ("Cache-Control", "max-age=3600"),
+        ("X-Auth-User", "admin"),
+        ("X-Bypass-Cache", "true"),
+        ("X-Service", "payment-gateway"),
+    ]
+    page = "Bearer needed, the latest tests passed " + " ".join(value for _, value in ordinary)
+    output = await output_of("/", page, [("Authorization", "Bearer test"), *ordinary])
+    assert output == f"/: 401 Unauthorized Output: {page}"
+
+
+async def test_program_that_quotes_its_arguments_is_masked():
+    program = (sys.executable, "-Sc", "import sys; print(*sys.argv[1:])")
+    arguments = ("-H", "Authorization: Bearer s3cret", f"https://db/{KEY}/health")
+    result = await check_script(definition(args=(*program, *arguments)))
+    assert result.output == "-H Authorization: Bearer *** https://db/***/health\n"
+
+
+async def test_output_of_an_external_check_is_masked():
+    view = MemoryNode(1)
+    url = f"http://db/{KEY}/health"
+    how = {"HTTP": url, "Header": {"Authorization": ["Bearer s3cret"]}}
+    check = {"Name": "up", "Definition": how, "Output": f"HTTP GET {url}: 401 Output: s3cret"}
+    await fetch_consul(view, "PUT", "/v1/catalog/register", {"Node": "db", "Address": "192.0.2.1", "Check": check})
+    (listed,) = (await fetch_consul(view, "GET", "/v1/health/node/db")).json
+    assert listed["Output"] == "HTTP GET http://db/***/health: 401 Output: ***"
+    assert listed["Definition"]["HTTP"] == url
