@@ -10,7 +10,7 @@ from urllib.parse import unquote_to_bytes
 
 import trio
 
-from shoal.api.http.responses import Problem, quote_input
+from shoal.api.http.responses import Problem, quote_input, redirect_target
 from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.fields import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
@@ -260,7 +260,7 @@ class Request:
         """The error that a filtered list responds with, unless its handler hides the entries."""
         self.is_hidden = False
         self.is_redacted = False
-        """Whether `--loopback-reads` admitted it, so that the output and definitions of checks must be left out."""
+        """Whether details must be left out, because `--loopback-reads` or `Remote.REDACTED` admitted it."""
         self._parsed: dict[object, Any] = {}
 
     def repeat(self) -> "Request":
@@ -307,7 +307,7 @@ class Request:
 
     def with_query(self, path: str) -> str:
         """Return a redirect target that keeps this request's query."""
-        return f"{path}?{self.raw_query.decode('latin-1')}" if self.raw_query else path
+        return redirect_target(path.encode(), self.raw_query)
 
     def query(self) -> QueryParameters:
         """Return the query parameters.

@@ -1,8 +1,10 @@
 """What a handler returns or raises: complete responses, streams and errors."""
 
 import encodings.unicode_escape  # noqa: F401  # the error to be quoted may be that no file can be opened
+import re
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Final
+from urllib.parse import quote_from_bytes
 
 from shoal.api.http.encoding import encode_json, write_json
 from shoal.node.runtime.scheduler import Steps
@@ -16,6 +18,11 @@ INTERNAL_ERROR: Final = "internal error: see the node's log for details"
 
 _NATIVE_PREFIXES: Final = ("/v1/cluster", "/v1/peers", "/livez", "/readyz", "/metrics")
 
+_HEADER_NAME: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+_HEADER_VALUE: Final = re.compile(r"(?![ \t])[\t -~\x80-\xff]*(?<![ \t])")
+"""RFC 9110, section 5.5: no control characters, and no whitespace at either end."""
+_VISIBLE: Final = bytes(range(ord("!"), ord("~") + 1))
+
 
 class Response:
     """A response with an encoded body. It is never modified, so it can be cached and sent to many clients."""
@@ -25,7 +32,16 @@ class Response:
     def __init__(
         self, body: bytes, status: int = 200, content_type: str = JSON_TYPE, extra: Sequence[tuple[str, str]] = ()
     ) -> None:
-        """`extra` holds additional headers."""
+        """`extra` holds additional headers.
+
+        They are checked here, so that an invalid one fails in its handler, before any cache holds the response.
+
+        Raises:
+            ValueError: HTTP does not allow one of the headers.
+        """
+        _check_header("content-type", content_type)
+        for name, value in extra:
+            _check_header(name, value)
         self.body = body
         self.status = status
         self.content_type = content_type
@@ -74,8 +90,26 @@ class Problem(Exception):
 
 
 def encode_headers(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
-    """Convert headers to ASGI's format."""
-    return [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in headers]
+    """Convert headers to ASGI's format. Every header that a server writes for the app passes through here.
+
+    Raises:
+        ValueError: HTTP does not allow one of them.
+    """
+    encoded = []
+    for name, value in headers:
+        _check_header(name, value)
+        encoded.append((name.lower().encode("latin-1"), value.encode("latin-1")))
+    return encoded
+
+
+def _check_header(name: str, value: str) -> None:
+    if not (_HEADER_NAME.fullmatch(name) and _HEADER_VALUE.fullmatch(value)):
+        raise ValueError(f"the response header {quote_input(name)} has a character that HTTP does not allow")
+
+
+def redirect_target(path: bytes, query: bytes) -> str:
+    """Return a `Location` that repeats parts of a request, which may have any bytes under HTTP/2."""
+    return quote_from_bytes(path + b"?" + query if query else path, _VISIBLE)
 
 
 def quote_input(text: str) -> str:

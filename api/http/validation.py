@@ -16,7 +16,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from shoal.api.http.request import Scope, find_bad_escape
-from shoal.api.http.responses import Problem, quote_input
+from shoal.api.http.responses import Problem, quote_input, redirect_target
 from shoal.protocol.address import split_host_port
 from shoal.protocol.error import InvalidRequest
 
@@ -182,7 +182,7 @@ def _redirect(method: str, clean: bytes, query: bytes) -> Problem:
     message = f"the path has an empty or dot segment: use {quote_input(clean.decode('latin-1'))}"
     if method not in ("GET", "HEAD"):
         return Problem(404, "NOT_FOUND", message)
-    return Problem(301, "MOVED", message, {"Location": (clean + (b"?" + query if query else b"")).decode("latin-1")})
+    return Problem(301, "MOVED", message, {"Location": redirect_target(clean, query)})
 
 
 class PathCleaner:

@@ -8,6 +8,7 @@ import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from http import HTTPStatus
 from random import random
 from typing import Any, Final
 
@@ -307,7 +308,7 @@ class Connection:
         self._limit.mark_idle(self)
         is_admitted = len(listener.heads) < CACHED_HEADS_MAX or random() < ADMITTED_SHARE
         # Blocking queries would only churn the cache, because their index changes.
-        if is_cacheable and replays and is_admitted and not self._has_waited:
+        if is_cacheable and replays and is_admitted and not self._has_waited and not exchange.has_failed:
             cached = CachedHead(replays[0], parsed if self._account.has_token else None)
             put_bounded(listener.heads, (self._server[0], head), cached, CACHED_HEADS_MAX)
         return not self.is_ending
@@ -352,6 +353,11 @@ class _Exchange:
         self.is_complete = False
         """Whether the whole response was sent."""
         self.body_error: h11.RemoteProtocolError | None = None
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the response is a server error."""
+        return bool(self._start["status"] >= HTTPStatus.INTERNAL_SERVER_ERROR)
 
     async def receive(self) -> dict[str, Any]:
         """Return the next part of the body. After its end, wait for a disconnect."""

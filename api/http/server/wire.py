@@ -41,7 +41,10 @@ def wire_headers(headers: Iterable[tuple[bytes, bytes]]) -> list[tuple[bytes, by
 
 
 def encode_head(status: int, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Return the bytes that h11 writes for a response head on a persistent connection."""
+    """Return the bytes that h11 writes for a response head on a persistent connection.
+
+    Unlike h11, this checks nothing, so the headers must come from `encode_headers`.
+    """
     lines = b"".join([b"%b: %b\r\n" % header for header in wire_headers(headers)])
     return b"HTTP/1.1 %d %b\r\n%b\r\n" % (status, reason_of(status), lines)
 
