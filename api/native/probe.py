@@ -10,7 +10,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.auth import Access
 from shoal.api.http.cache import RecentResponse
 from shoal.api.http.encoding import encode_json
-from shoal.api.http.operation import operation
+from shoal.api.http.operation import Remote, operation
 from shoal.api.http.pipeline import GET_HEAD, RequestCounter
 from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request
@@ -30,10 +30,11 @@ def probes_blueprint(facade: Facade, access: Access, counter: RequestCounter) ->
         """Liveness probe: return 200 while the gossip engine is running."""
         return _health_answer(facade.live(), "NOT_LIVE", request)
 
-    @operation(None, PRETTY, answer=HealthAnswer, also=(503,))
+    @operation(None, PRETTY, answer=HealthAnswer, also=(503,), remote=Remote.REDACTED)
     def readyz(request: Request) -> Response:
         """Readiness probe: 200 if the node has joined, serves its catalog, can write to disk and is not leaving."""
-        return _health_answer(facade.health(), "NOT_READY", request)
+        health = facade.health()
+        return _health_answer(health.redacted() if request.is_redacted else health, "NOT_READY", request)
 
     recent = RecentResponse(partial(metrics_version, facade), partial(exposition_answer, facade, counter))
 

@@ -7,8 +7,8 @@ from typing import Any, Final, NamedTuple, TypedDict
 
 from quart_trio import QuartTrio
 
-from shoal.api.facade.tokens import ALWAYS_ENFORCED, Scope
-from shoal.api.http.operation import ATTRIBUTE, Operation, Parameter
+from shoal.api.facade.tokens import ALWAYS_ENFORCED
+from shoal.api.http.operation import ATTRIBUTE, Operation, Parameter, Remote
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
 from shoal.api.openapi.parameters import PATH_PARAMETERS
 from shoal.api.openapi.schema import Schema, build_schemas
@@ -98,7 +98,7 @@ def _describe(route: Route, schemas: dict[Any, Schema]) -> dict[str, Any]:
             *(_query_parameter(parameter) for parameter in operation.query),
         ],
         "responses": _responses(route, schemas),
-        "security": _security(operation.scope),
+        "security": _security(operation),
     }
     if description:
         described["description"] = description
@@ -125,10 +125,11 @@ def _responses(route: Route, schemas: dict[Any, Schema]) -> dict[str, Any]:
     return {str(operation.status): success, **others, "default": {"description": "Error.", "content": error}}
 
 
-def _security(scope: Scope | None) -> list[dict[str, list[str]]]:
-    """Return the security requirements. An empty alternative means that the scope is needed only with `--acl`."""
+def _security(operation: Operation) -> list[dict[str, list[str]]]:
+    """Return the security requirements. An empty alternative means that a token is needed only with `--acl`."""
+    scope = operation.scope
     if scope is None:
-        return []
+        return [{}, {"token": []}] if operation.remote is Remote.REJECTED else []
     required = {"token": [scope.value]}
     return [required] if scope in ALWAYS_ENFORCED else [{}, required]
 

@@ -56,7 +56,8 @@ def _group(document: dict[str, Any], name: str, description: str) -> Iterator[st
 def _right(operation: dict[str, Any]) -> str:
     if not operation["security"]:
         return ""
-    right = f"`{operation['security'][-1]['token'][0]}`"
+    scopes = operation["security"][-1]["token"]
+    right = f"`{scopes[0]}`" if scopes else "[token if remote](tokens.md#routes-without-a-scope)"
     return f"({right})" if len(operation["security"]) > 1 else right
 
 

@@ -27,7 +27,7 @@ from shoal.api.facade.tokens import Scope
 from shoal.api.http.blocking import require_sync
 from shoal.api.http.encoding import JsonList, JsonObject
 from shoal.api.http.handlers import Handlers
-from shoal.api.http.operation import operation
+from shoal.api.http.operation import Remote, operation
 from shoal.api.http.request import Request
 from shoal.api.http.responses import Response
 from shoal.api.openapi.parameters import CACHED, LISTING, PRETTY, SERVICE_TAG
@@ -47,7 +47,7 @@ def _instance_shapes(instances: list[Instance]) -> Iterator[ConsulInstance]:
 class CatalogRoutes(Handlers):
     """The reads under /v1/catalog."""
 
-    @operation(None, PRETTY, answer=Texts)
+    @operation(None, PRETTY, answer=Texts, remote=Remote.REJECTED)
     def datacenters(self, request: Request) -> Response:
         """List the datacenters, starting with this node's and then by round-trip time."""
         require_sync(request, self._facade.catalog)
