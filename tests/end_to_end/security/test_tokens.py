@@ -168,7 +168,7 @@ def test_http_beyond_loopback_needs_acl_or_a_setting(agent: AgentProcess, tmp_pa
     assert "tokens are sent in cleartext" in agent.messages()
     agent.kill()
     config = tmp_path / "shoal.toml"
-    config.write_text("http.allow_open = true\n")
+    config.write_text("acl = false\nhttp.allow_open = true\n")
     agent.start("--config", str(config))
     assert "tokens are sent in cleartext" not in agent.messages()
 
