@@ -14,7 +14,6 @@ import trio
 from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.transport.http.client import HttpClient, encode_request
 from shoal.node.transport.http.dial import (
-    NAME_LENGTH_MAX,
     DialError,
     dial,
     join_address,
@@ -25,7 +24,7 @@ from shoal.node.transport.http.proxy import find_proxy
 from shoal.node.transport.http.response_head import HttpError, ResponseHead
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.node.transport.http.url import BadUrl, Url
-from shoal.protocol.address import encode_host
+from shoal.protocol.address import NAME_LENGTH_MAX, encode_host
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.url_mask import MASK, mask_url
 
