@@ -397,3 +397,12 @@ async def test_internal_error_exposes_no_code_or_paths(monkeypatch, contained_er
     assert answer.status == 500
     assert answer.text == INTERNAL_ERROR
     assert str(Path.cwd()) not in answer.text
+
+
+@pytest.mark.parametrize("path", ["/v1/agent/servers", "/v1/agent/self"])
+async def test_stored_seed_with_a_numeric_host_fails_no_read(path: str) -> None:
+    view = MemoryNode(1)
+    view._node.seeds.replace(["127.1:7946", "127.0.0.1:4648"])
+    response = await fetch(view, "GET", path)
+    assert response.status == 200
+    assert "127.0.0.1:4648" in response.text
