@@ -200,6 +200,11 @@ async def fetch_app(
     )
 
 
+def seen_from(client, app):
+    """Wrap an app so that every request seems to come from this address."""
+    return lambda scope, receive, send: app(scope | {"client": client and (client, 1)}, receive, send)
+
+
 @asynccontextmanager
 async def serving(
     app: QuartTrio, shutdown: trio.Event | None = None, connections_max: int = CONNECTIONS_MAX

@@ -13,7 +13,7 @@ from shoal.node.transport.resolver import is_own_host
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
-from tests.api.http_client import ADMIN, RawClient, fetch_app, fetch_consul, serving
+from tests.api.http_client import ADMIN, RawClient, fetch_app, fetch_consul, seen_from, serving
 from tests.api.memory_node import MemoryNode, remote_service, token_of
 
 ON = HttpSettings(acl=True, loopback_reads=True)
@@ -44,10 +44,6 @@ async def view():
     external = {"Node": "db", "Address": "192.0.2.1", "Service": {"Service": "web"}, "Check": check}
     assert (await fetch_consul(view, "PUT", "/v1/catalog/register", external)).status == 200
     return view
-
-
-def seen_from(client, app):
-    return lambda scope, receive, send: app(scope | {"client": client and (client, 1)}, receive, send)
 
 
 async def is_shown(app, path, headers=None):

@@ -5,11 +5,10 @@ import trio
 
 from shoal.api.facade.facade import Health
 from shoal.api.facade.tokens import Scope
-from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, serving
+from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_app, seen_from, serving
 from tests.api.memory_node import MemoryNode, token_of, token_without
 from tests.api.observe import count_calls
 from tests.api.route_table import APPS, OPEN, concrete
-from tests.api.test_loopback_reads import seen_from
 
 REMOTE = "192.0.2.1"
 JOIN = "/v1/agent/join?address=127.0.0.1:4648"
