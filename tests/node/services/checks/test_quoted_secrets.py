@@ -7,6 +7,7 @@ import pytest
 
 from shoal.node.services.checks.http import check_http
 from shoal.node.services.checks.script import check_script
+from shoal.node.services.checks.secrets import secrets_of
 from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 from tests.node.services.checks.sample import answer_with, definition, serving
@@ -30,6 +31,7 @@ async def output_of(path, page, headers=()):
         ("/v3/{}", "d41d8cd98f00b204e9800998ecf8427e"),
         ("/{}/getMe", "bot123456:ABC-DEF1234ghIkl-zyx57W2v1u123ew11"),
         ("/ping/{}", "x7Kq9ZpL2m"),
+        ("/api/push/{}", "KqTzWmRvXa"),
         ("/ping/{}", "qwhdkzmvnrtp"),
         ("/apikey/{}/up", "abc123"),
         ("/up;jsessionid={}", KEY),
@@ -100,6 +102,23 @@ async def test_program_that_quotes_its_arguments_is_masked():
     arguments = ("-H", "Authorization: Bearer s3cret", f"https://db/{KEY}/health")
     result = await check_script(definition(args=(*program, *arguments)))
     assert result.output == "-H Authorization: Bearer *** https://db/***/health\n"
+
+
+@pytest.mark.parametrize(
+    ("command", "output", "shown"),
+    [
+        ("curl -fsSH 'Authorization: Bearer s3cret' db", "bad Bearer s3cret", "bad Bearer ***"),
+        ("curl -vu monitor:s3cret! db", f"Basic {BASIC} is s3cret!", "Basic *** is ***"),
+        ("curl --user='monitor:s3cret!' db", f"Basic {BASIC}", "Basic ***"),
+        ("curl https://horse@db/", "bad key horse", "bad key ***"),
+        ("psql postgresql://postgres:s3cret@db/orders", "postgres has no s3cret", "postgres has no ***"),
+        ("psql postgresql://postgres@db/orders", 'role "postgres" does not exist', None),
+        ("rsync rsync://backup@db/x", "backup is 3 days old", None),
+        ("docker run -u 1000:1000 probe", "1000 files", None),
+    ],
+)
+def test_command_line_names_its_secrets(command, output, shown):
+    assert secrets_of(definition(args=("sh", "-c", command))).mask(output) == (shown or output)
 
 
 async def test_output_of_an_external_check_is_masked():
