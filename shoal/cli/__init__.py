@@ -14,9 +14,9 @@ def main() -> NoReturn:
     """Run the command line and exit: 0 done, 1 failed, 2 usage, 130 interrupted."""
     try:
         if sys.argv[1:2] == ["agent"]:  # before the imports, which take most of the startup time
-            from shoal.node.process.early_hangup import defer_hangup
+            from shoal.node.process.early_signals import catch_early_signals
 
-            defer_hangup()
+            catch_early_signals()
         gc.disable()  # until `resume_gc`
         from shoal.cli.root import run
     except KeyboardInterrupt:  # the imports take long enough for a Ctrl-C

@@ -6,6 +6,7 @@ import signal
 import socket
 import sys
 from contextlib import closing
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -59,6 +60,20 @@ def test_import_precedes_the_node_and_survives_a_hangup(agent):
     with closing(connect(re.search(r" http=(\S+)", agent.log.read_text())[1])) as connection:
         connection.request("GET", "/livez")
         assert connection.getresponse().status == 200
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGUSR1, signal.SIGUSR2])
+def test_user_signal_is_survived_but_not_ignored_for_children(agent, number):
+    agent.process.send_signal(number)
+    agent.gate.send(b"y")
+    assert b"READY=1" in agent.manager.recv(1024)
+    if sys.platform == "linux":  # children inherit these two masks
+        masks = re.findall(r"^Sig(?:Ign|Blk):\s*(\w+)", Path(f"/proc/{agent.process.pid}/status").read_text(), re.M)
+        assert [int(mask, 16) >> (number - 1) & 1 for mask in masks] == [0, 0]
+    agent.process.send_signal(number)
+    agent.process.terminate()
+    assert agent.process.wait(30) == 0
 
 
 @pytest.mark.slow

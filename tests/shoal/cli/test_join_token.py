@@ -56,7 +56,7 @@ def test_agent_hides_the_variable_from_its_children(tmp_path, monkeypatch):
         return 0
 
     monkeypatch.setattr("shoal.agent.run_agent", run_agent)
-    monkeypatch.setattr("shoal.cli.agent.defer_hangup", lambda: None)
+    monkeypatch.setattr("shoal.cli.agent.catch_early_signals", lambda: None)
     monkeypatch.setenv("SHOAL_JOIN_TOKEN", "shoal-join-a")
     assert CliRunner().invoke(shoal, ["agent", "--data-dir", str(tmp_path)]).exit_code == 0
     assert seen == [("shoal-join-a", None)]
