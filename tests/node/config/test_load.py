@@ -14,7 +14,7 @@ from shoal.node.config.config import SETTINGS, Config
 from shoal.node.config.files import FILE_SIZE_MAX
 from shoal.node.config.flags import SettingsCommand, config_flags
 from shoal.node.config.load import load, load_config
-from shoal.node.config.parse import ConfigError, parse_duration
+from shoal.node.config.parse import USER_TAGS_MAX, ConfigError, parse_duration
 from shoal.node.config.schema import Group, Kind
 from shoal.protocol.address import Address
 from tools.pages.reference import settings_table
@@ -268,3 +268,37 @@ def test_removed_setting_is_rejected_in_every_source(key, tmp_path):
         Config.lan(**{key: False})
     with pytest.raises(click.NoSuchOption):
         click.command()(config_flags(lambda **_: None)).make_context("agent", ["--no-" + key.replace("_", "-")])
+
+
+@pytest.fixture
+def with_lists(tmp_path: Path) -> str:
+    file = tmp_path / "shoal.toml"
+    file.write_text('event_handlers = ["./a"]\njoin = ["a"]\ntags = { role = "db", zone = "a", note = "x=1,y=2" }\n')
+    return str(file)
+
+
+def test_tags_and_handlers_add_up_but_other_lists_are_replaced(with_lists: str) -> None:
+    flags = _flags_of(["--config", with_lists, "--tag", "zone=c", "--event-handler", "./c", "--join", "c"])
+    loaded = load(flags, {**HOME, "SHOAL_TAGS": "zone=b,rack=1", "SHOAL_EVENT_HANDLERS": "./b"})
+    assert loaded.config.tags == {"role": "db", "zone": "c", "rack": "1", "note": "x=1,y=2"}
+    assert loaded.config.event_handlers == ("./a", "./b", "./c")
+    assert loaded.config.join == ("c",)
+    assert loaded.sources["tags"] == ("flag", f"--tag, SHOAL_TAGS, {with_lists}")
+    assert not loaded.config.definitions.warnings  # the file's odd tag is not blamed on the flag
+
+
+def test_handler_that_a_flag_repeats_from_the_file_runs_once(with_lists: str) -> None:
+    flags = _flags_of(["--config", with_lists, "--event-handler", "./a", "--event-handler", "./b"])
+    assert load_config(flags, HOME).event_handlers == ("./a", "./b")
+
+
+def test_empty_flag_clears_what_it_would_add_to(with_lists: str) -> None:
+    flags = _flags_of(["--config", with_lists, "--event-handler", "", "--tag", "", "--tag", "a=1"])
+    config = load_config(flags, {**HOME, "SHOAL_TAGS": "b=2"})
+    assert (config.tags, config.event_handlers) == ({"a": "1"}, ())
+
+
+def test_tags_that_are_too_many_together_name_both_sources() -> None:
+    tags = [f"k{number}=v" for number in range(USER_TAGS_MAX)]
+    with pytest.raises(ConfigError, match=r"--tag.*SHOAL_TAGS"):
+        load_config({"tags": tuple(tags)}, {**HOME, "SHOAL_TAGS": "one=more"})
