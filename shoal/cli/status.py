@@ -19,7 +19,8 @@ INDENT = len("critical  ")
 def status(session: Session) -> None:
     """Check the whole cluster, and show each problem and what to do about it.
 
-    The exit code is 0 if there is no problem, and 1 otherwise. To check only the agent, use `shoal health`.
+    The exit code is 0 if every live member was asked and there is no problem, and 1 otherwise. To check only the
+    agent, use `shoal health`.
 
     \b
     Examples:
@@ -31,7 +32,7 @@ def status(session: Session) -> None:
         print_json(answer)
     else:
         _print_status(answer)
-    if answer["findings"]:
+    if answer["findings"] or answer["not_asked"]:
         click.get_current_context().exit(EXIT_FAILED)
 
 
@@ -40,7 +41,12 @@ def _print_status(answer: StatusAnswer) -> None:
     verdict = answer["verdict"]
     problems = f"{count or 'no'} problem{'' if count == 1 else 's'}"
     painted = click.style(escape(verdict), fg=VERDICT_COLORS.get(verdict), bold=True)
-    print_text(f"The cluster is {painted}: {escape(answer['node'])} found {problems}.")
+    node = escape(answer["node"])
+    if answer["not_asked"] and not count:
+        incomplete = click.style("incomplete", fg="yellow", bold=True)
+        print_text(f"The check is {incomplete}: {node} found no problems, but had no time to ask every member.")
+    else:
+        print_text(f"The cluster is {painted}: {node} found {problems}.")
     missing = {
         "did not respond": len(answer["unresponsive"]),
         "cannot report": len(answer["outdated"]),

@@ -31,8 +31,10 @@ def test_exit_code_follows_the_findings(agent, run, member_status, code, words):
     assert json.loads(as_json.stdout) == answer
 
 
-def test_members_that_were_not_asked_are_counted_but_are_no_problem(agent, run):
+def test_incomplete_check_exits_with_1(agent, run):
     answer = trio.run(status_with, Status.LEFT)
     agent.answer("GET /v1/cluster/status", answer | {"not_asked": 2_300})
     result = run("status")
-    assert (result.exit_code, "2,300 not asked" in result.stdout) == (0, True)
+    assert (result.exit_code, "2,300 not asked" in result.stdout) == (1, True)
+    assert "The cluster is healthy" not in result.stdout
+    assert run("status", "--json").exit_code == 1
