@@ -2,8 +2,7 @@
 
 Reading order: `run` (the life of the process; it builds the facade and attaches the listeners), `http` (the HTTP
 listeners, with `tls` and `offering`), `reload`, and `dry_run` (validation without starting). `handlers` runs scripts
-and webhooks. `sandbox` warns if systemd hides the host from scripts, and `dropped_settings` if a start lacks settings
-that the previous one had.
+and webhooks. `dropped_settings` warns if a start lacks settings that the previous one had.
 """
 
 from shoal.agent.run import run_agent
