@@ -19,7 +19,7 @@ from contextlib import suppress
 import shoal
 from shoal import aio
 
-SERVERS = {"role": "^server$"}
+SERVERS = {"role": "server"}
 ATTEMPTS = 5
 
 

@@ -13,6 +13,7 @@ from time import thread_time
 
 from shoal.node.runtime.regexp import LISTING_S_MAX, TOO_SLOW, BadRegexp, SlowRegexp, TimeSpent
 
+IGNORE_CASE = "(?i)"
 LENGTH_MAX = 1_024
 DEPTH_MAX = 16
 """Nested groups."""
@@ -40,7 +41,7 @@ class Pattern:
 
     def __init__(self, text: str, spent: TimeSpent) -> None:
         """Raise BadRegexp if the pattern is malformed, too large or outside the supported syntax."""
-        self._text = text.removeprefix("(?i)")
+        self._text = text.removeprefix(IGNORE_CASE)
         self._flags = re.ASCII if self._text == text else re.ASCII | re.IGNORECASE
         if len(text) > LENGTH_MAX or (self._text != text and not text.isascii()):
             raise BadRegexp("it is too long, or ignores case outside ASCII")

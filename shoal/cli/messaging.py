@@ -30,7 +30,7 @@ def _addressed(command: Callable[..., None]) -> Callable[..., None]:
         click.option("--node", "nodes", multiple=True, metavar="NAME",
                      help="Only the member with this exact name. Repeat to add more."),
         click.option("--tag", "tags", multiple=True, type=TagParam(), metavar="KEY=REGEX",
-                     help="Only members whose tag contains a match for REGEX. Repeat to require several tags."),
+                     help="Only members whose entire tag value matches REGEX. Repeat to require several tags."),
     )  # fmt: skip
     for option in reversed(options):
         command = option(command)
@@ -39,7 +39,7 @@ def _addressed(command: Callable[..., None]) -> Callable[..., None]:
 
 @click.command()
 @_addressed
-@click.option("--service", metavar="REGEX", help="Only members that have a matching service.")
+@click.option("--service", metavar="REGEX", help="Only members with a service whose entire name or ID matches REGEX.")
 @click.option("--coalesce", is_flag=True, help="Let members skip this event if a newer one with its name follows soon.")
 @agent_command
 def event(
@@ -61,7 +61,7 @@ def event(
     \b
     Examples:
       shoal event deploy v1.4.2
-      shoal event reload --tag 'role=^web$'
+      shoal event reload --tag role=web --tag 'env=prod|staging'
       shoal event config --file settings.json
     """
     content = _read_payload(payload, source)

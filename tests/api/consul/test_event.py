@@ -8,6 +8,13 @@ from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 
 
+async def test_a_filter_matches_part_of_a_name_as_in_consul() -> None:
+    view = MemoryNode()
+    await fetch_consul(view, "PUT", "/v1/event/fire/a?node=1")
+    await trio.testing.wait_all_tasks_blocked()
+    assert [event["NodeFilter"] for event in (await fetch_consul(view, "GET", "/v1/event/list")).json] == ["1"]
+
+
 async def test_the_index_is_the_hash_of_the_last_listed_id() -> None:
     view = MemoryNode()
     empty = await fetch_consul(view, "GET", "/v1/event/list")

@@ -207,9 +207,9 @@ async def test_query_summary_accounts_for_every_member():
         ({"nodes": ["n1"]}, QuerySummary(declined=("n1",))),
         ({"nodes": [member_id(2), "gone"]}, QuerySummary(declined=("n2",), unfinished=("gone",))),
         ({"nodes": [member_id(2), member_id(2), member_id(3)]}, QuerySummary(declined=("n2", "n3"))),
-        ({"nodes": [member_id(2), member_id(3)], "tags": {"rack": "3"}}, QuerySummary(declined=("n3",))),
+        ({"nodes": [member_id(2), member_id(3)], "tags": {"rack": "r3"}}, QuerySummary(declined=("n3",))),
         ({"nodes": [member_id(77)]}, QuerySummary(unfinished=(member_id(77),))),
-        ({"tags": {"rack": "[23]"}}, QuerySummary(declined=("n2", "n3"))),
+        ({"tags": {"rack": "r[23]"}}, QuerySummary(declined=("n2", "n3"))),
         ({"tags": {"rack": "none"}}, QuerySummary()),
     ],
 )
