@@ -11,6 +11,7 @@ Read in this order:
     database     the connection and its transactions; schema has the tables and migrations
     full_disk    opens the database when not even an empty file fits
     secret_file  the identity and the admin token; data_files restores lost files
+    backlog      queues that a stopping node saves for its next start
     lock         creating and locking the directory
     reader_lock  keeps other programs out of an open database
     snapshot     reads a database that an agent has locked
