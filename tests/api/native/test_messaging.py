@@ -93,6 +93,14 @@ async def test_user_events_need_their_own_scope(scope: Scope, status: int) -> No
     assert (await fetch(MemoryNode(), "HEAD", "/v1/cluster/events?kind=user", headers, acl=True)).status == status
 
 
+async def test_patterns_match_whole_values() -> None:
+    view = MemoryNode()
+    for pattern in ("1", "r1"):
+        await post(view, "user-events", name=pattern, tags={"rack": pattern})
+    await trio.testing.wait_all_tasks_blocked()
+    assert [event["name"] for event in (await fetch(view, "GET", "/v1/cluster/user-events")).json["events"]] == ["r1"]
+
+
 async def test_a_query_takes_one_response() -> None:
     view = MemoryNode()
     async with streaming(view, "queries?name=load") as client:
@@ -115,6 +123,26 @@ async def test_messages_wait_for_their_reader() -> None:
     async with streaming(view, "messages") as client:
         message = await next_event(client)
     assert (message["sender"], message["payload"]) == ("n2", ENCODED)
+
+
+async def test_reader_that_takes_one_message_and_exits_leaves_the_others() -> None:
+    view = MemoryNode()
+    for number in range(3):
+        view.message(2, b"%d" % number)
+    for number in range(3):
+        async with streaming(view, "messages") as client:
+            assert base64.b64decode((await next_event(client))["payload"]) == b"%d" % number
+            await trio.testing.wait_all_tasks_blocked()
+        assert view.messaging.inbox.waiting_count == 2 - number
+
+
+async def test_response_without_peek_ends_after_its_message() -> None:
+    view = MemoryNode()
+    view.message(2, b"a")
+    with trio.fail_after(5):
+        async with streaming(view, "messages") as client:
+            await next_event(client)
+            assert (await client.read_until(b"\r\n0\r\n\r\n")).endswith(b"\r\n0\r\n\r\n")
 
 
 async def test_peeked_message_stays_until_it_is_acknowledged() -> None:
