@@ -260,7 +260,6 @@ class JoinTokens:
         """Change a token at once, and write it in the background."""
         self._tokens[token.id] = token
         self._store.put_join_token(token.id, token)
-        self._state.write_soon()
 
     @property
     def _is_away(self) -> bool:

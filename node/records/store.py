@@ -35,7 +35,7 @@ class Save(Protocol):
     """Queues a record's row for the disk, or with None its deletion."""
 
     def __call__(self, key: bytes, value: bytes | None, *, is_urgent: bool) -> None:
-        """Queue the row. One that is not urgent causes no write, and waits for the next."""
+        """Queue the row. One that is not urgent waits up to a minute to share another write."""
 
 
 class RecordStore(ABC, Generic[K, R]):

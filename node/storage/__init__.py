@@ -6,7 +6,7 @@ Read in this order:
     store        the tables, as load and put methods; services, external, records and tokens add their own
     members      the stored form of the member list, and its clock
     write_queue  the unsaved rows and their numbers; rows has the tables as maps
-    writer       the task that commits the queue, and gives each waiting caller the result
+    writer       decides when to commit the queue, and gives each waiting caller the result
     stall        decides that a write hangs; disk_worker applies that to other files
     database     the connection and its transactions; schema has the tables and migrations
     full_disk    opens the database when not even an empty file fits

@@ -6,14 +6,13 @@ Cluster tokens and external entries have rows of their own (`store` and `externa
 from contextlib import suppress
 
 from shoal.node.storage.state import State
-from shoal.node.storage.write_queue import Durability
+from shoal.node.storage.write_queue import Durability, Urgency
 
 
 class RecordRows:
     """Loads and queues records, and the list of those that this node carries."""
 
     def __init__(self, state: State) -> None:
-        self._state = state
         self._store = state.store
 
     def load(self) -> list[tuple[bytes, bytes]]:
@@ -25,10 +24,12 @@ class RecordRows:
         return rows
 
     def put(self, key: bytes, value: bytes | None, *, is_urgent: bool) -> None:
-        """Queue a record, or with None its deletion. One that is not urgent only joins another write."""
-        self._store.put_meta(f"record:{key.hex()}", value, Durability.POWER_CUT if is_urgent else Durability.CRASH)
+        """Queue a record, or with None its deletion. One that is not urgent takes no fsync, and can wait."""
+        name = f"record:{key.hex()}"
         if is_urgent:
-            self._state.write_soon()
+            self._store.put_meta(name, value)
+        else:
+            self._store.put_meta(name, value, Durability.CRASH, Urgency.EVENTUALLY)
 
     def load_carried(self) -> bytes | None:
         """Read the list of carried records; None if no run has stored one."""
@@ -39,4 +40,4 @@ class RecordRows:
 
     def put_carried(self, digests: bytes) -> None:
         """Queue that list for the next write."""
-        self._store.put_meta("carried", digests)
+        self._store.put_meta("carried", digests, urgency=Urgency.EVENTUALLY)

@@ -1,7 +1,10 @@
-"""The one task that writes the queue, and that tells each waiting caller the result.
+"""Decides when the queue is written, writes it, and tells each waiting caller the result.
 
-A caller waits for the number of its change. The writer commits the whole queue for as long as anybody waits, so the
-callers who arrive during one commit share the next. Only the writer ends a wait, in one of three ways:
+Every put schedules a write, as soon as its `Urgency` demands, and every failure schedules a retry. So the owner of a
+change has nothing to remember, and no timer runs while everything is saved.
+
+A caller that needs its change on disk waits for its number. The writer commits the whole queue for as long as anybody
+waits, so the callers who arrive during one commit share the next. Only the writer ends a wait, in one of three ways:
 
 * The commit succeeds. Everybody whose number it includes has succeeded.
 * The commit fails. The same callers have failed, and the others wait for the next commit.
@@ -11,6 +14,10 @@ A failure leaves the rows in the queue, and a commit that has stalled may still 
 that is already in effect. A change that must not take effect unless it is stored, such as a new token, comes with a
 `put_back` function, by which its owner queues the former value. The writer calls it at the moment of the failure, so no
 later commit can include the rejected value.
+
+On a full disk the queue grows, and each attempt writes all of it. With 2,000 unsaved services, every heartbeat would
+cost 30 ms. So after a failure, new callers get the same error without an attempt, for a time that is proportional to
+the length of the queue. A short queue is cheap to try, and its callers learn at once that the disk has recovered.
 """
 
 import contextvars
@@ -19,6 +26,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from math import inf
 from pathlib import Path
+from typing import Final
 
 import trio
 
@@ -26,7 +34,13 @@ from shoal.node.runtime.host import wall_time
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.rows import META
 from shoal.node.storage.stall import DiskStalled, describe_stall, run_watched
-from shoal.node.storage.write_queue import Batch, Durability, WriteQueue
+from shoal.node.storage.write_queue import Batch, Durability, Urgency, WriteQueue
+
+RETRY_S: Final = 5.0
+"""Delay before retrying a failed write."""
+SHARED_STEP_S: Final = 0.1
+SHARED_STEP_ROWS: Final = 500
+"""A failure is shared for one step per this many rows, up to `RETRY_S`. Attempts then take a few percent of a core."""
 
 _log = logging.getLogger("shoal.state")
 
@@ -40,7 +54,10 @@ class _Waiter:
 
 
 class Writer:
-    """Writes a queue with `commit`, which raises StoreError if it fails. The task runs only while there is work."""
+    """Writes a queue with `commit`, which raises StoreError if it fails.
+
+    A caller that waits gets its write at any time. The scheduled writes need `run`.
+    """
 
     def __init__(self, path: Path, queue: WriteQueue, commit: Callable[[Batch], Awaitable[None]]) -> None:
         self._path = path
@@ -52,25 +69,81 @@ class Writer:
         self._is_stalled = False
         self._has_rejected_values = False
         """Whether the commit that has stalled may store values that their owners have put back."""
+        self._delay_s = inf
+        """The urgency of the most urgent put that no commit has taken."""
+        self._due_at = inf
+        """When those puts must be written. `run` derives it, because a put may precede the event loop."""
+        self._retry_at = -inf
+        """Replaces `_due_at` while there is a `failure`."""
+        self._shared_until = -inf
+        """Until when new callers get the last failure."""
+        self._rescheduled = trio.Event()
+        queue.on_put = self._schedule
         self.busy_since = inf
         """When the commit in progress began, on Trio's clock."""
         self.failure = ""
         """Why the last commit failed; empty if it succeeded."""
         self.failure_count = 0
 
-    def require_responsive(self) -> None:
-        """Raise `DiskStalled` if the commit in progress is overdue."""
+    # --- scheduled writes -----------------------------------------------------------------------
+
+    def _schedule(self, urgency: Urgency) -> None:
+        if urgency < self._delay_s:  # otherwise an earlier put is due first
+            self._delay_s = urgency
+            self._rescheduled.set()
+
+    async def run(self) -> None:
+        """Write each put when it is due, and retry after a failure, until canceled."""
+        while True:
+            await self._sleep_until_due()
+            if self._task_ended is None:
+                self._delay_s = self._due_at = inf
+                await self.try_write()
+            else:  # if that task takes the queue, nothing is due afterward
+                await self.wait_idle()
+
+    async def _sleep_until_due(self) -> None:
+        while True:
+            now = trio.current_time()
+            self._due_at = min(self._due_at, now + self._delay_s)
+            deadline = self._retry_at if self.failure else self._due_at
+            if deadline <= now:
+                return
+            self._rescheduled = trio.Event()
+            with trio.move_on_at(deadline):
+                await self._rescheduled.wait()
+
+    # --- waiting --------------------------------------------------------------------------------
+
+    def require_ready(self) -> None:
+        """Raise StoreError if the commit in progress is overdue (`DiskStalled`), or the last failure is shared."""
+        self._require_responsive()
+        if self.failure and trio.current_time() < self._shared_until:
+            raise StoreError(self.failure)
+
+    def _require_responsive(self) -> None:
         if self._is_stalled:
             raise DiskStalled(describe_stall(self._path))
 
     async def wait(self, number: int, put_back: Callable[[], object] | None = None) -> None:
         """Have a change written, and wait for that. Cancellation ends the wait, but not the write.
 
+        With `put_back`, the caller must `require_ready` before it queues the change.
+
         Raises:
-            StoreError: the commit has failed, or has stalled (`DiskStalled`).
+            StoreError: the commit has failed, or has stalled (`DiskStalled`), or the last failure is shared.
         """
-        if not self._queue.is_saved(number):
-            await self._wait_for_commit(_Waiter(number, put_back))
+        if self._queue.is_saved(number):
+            return
+        if put_back is None:
+            self.require_ready()
+        await self._wait_for_commit(_Waiter(number, put_back))
+
+    async def try_write(self) -> None:
+        """Write the queue, however recent the last failure is. The result is in `failure`."""
+        if self._queue or self.failure:
+            with suppress(StoreError):
+                await self._wait_for_commit(_Waiter(self._queue.last_number, None))
 
     async def check(self) -> None:
         """Find out whether a commit would succeed. Unless the last one failed, it is empty, and so costs no write."""
@@ -78,12 +151,12 @@ class Writer:
             await self._wait_for_commit(_Waiter(self._queue.saved_number, None))
 
     async def _wait_for_commit(self, waiter: _Waiter) -> None:
-        self.require_responsive()
+        self._require_responsive()
         self._waiters.append(waiter)
         if self._task_ended is None:
             self._task_ended = trio.Event()
             # A system task, because the start writes before the node has a nursery, and the stop afterward.
-            trio.lowlevel.spawn_system_task(self._run, self._task_ended, context=contextvars.copy_context())
+            trio.lowlevel.spawn_system_task(self._serve_waiters, self._task_ended, context=contextvars.copy_context())
         await waiter.ended.wait()
         if waiter.error is not None:
             raise waiter.error
@@ -92,6 +165,8 @@ class Writer:
         """Wait for the end of the commits in progress, however long they take."""
         while self._task_ended is not None:
             await self._task_ended.wait()
+
+    # --- committing -----------------------------------------------------------------------------
 
     def set_failure(self, failure: str) -> None:
         """Record the result of a commit."""
@@ -106,7 +181,7 @@ class Writer:
         """Queue a row whose only purpose is to find out whether the disk works."""
         return self._queue.put((META, "tried_at"), (wall_time(),))
 
-    async def _run(self, ended: trio.Event) -> None:
+    async def _serve_waiters(self, ended: trio.Event) -> None:
         with trio.CancelScope(shield=True):
             try:
                 while self._waiters or self._has_rejected_values:
@@ -125,6 +200,9 @@ class Writer:
             self._end_waits(batch.number, error)
             if isinstance(error, StoreError):  # anything else is a bug, whose message may quote a secret
                 self.set_failure(str(error))
+                self._back_off(len(batch.entries))
+            else:
+                self._schedule(Urgency.NOW)
         else:
             self._queue.confirm(batch)
             self._end_waits(batch.number, None)
@@ -133,12 +211,19 @@ class Writer:
         finally:
             self.busy_since = inf
             self._is_stalled = False
+            self._rescheduled.set()
+
+    def _back_off(self, row_count: int) -> None:
+        now = trio.current_time()
+        self._retry_at = now + RETRY_S
+        self._shared_until = now + min(RETRY_S, row_count // SHARED_STEP_ROWS * SHARED_STEP_S)
 
     def _take_batch(self) -> Batch:
         if self.failure:  # the deletion of a missing row, for example, would succeed even on a full disk
             self.put_probe()
         elif all(self._queue.is_saved(waiter.number) for waiter in self._waiters):  # only `check` is waiting
             return Batch({}, self._queue.saved_number, Durability.CRASH)
+        self._delay_s = self._due_at = inf
         return self._queue.take()
 
     def _declare_stall(self) -> None:

@@ -40,7 +40,8 @@ async def pair(tmp_path: Path, nursery: trio.Nursery) -> AsyncIterator[KeyedPair
     """Yield a node's keys while its state is written."""
     state = await open_state(tmp_path)
     await state.commit_start(1)
-    nursery.start_soon(state.run)
+    nursery.start_soon(state.store.writer.run)
+    nursery.start_soon(state.files.run_key_file)
     yield KeyedPair(state)
     nursery.cancel_scope.cancel()
     with trio.CancelScope(shield=True):

@@ -15,7 +15,7 @@ from shoal.node.transport.driver import Driver
 from shoal.protocol.swim.engine import Engine
 from shoal.simulations.operations import simulate
 
-CORE_CALLS = (Engine.handle_timer, Driver.perform, ServicePublisher.drop_service, State.write_soon, Store.put_meta)
+CORE_CALLS = (Engine.handle_timer, Driver.perform, ServicePublisher.drop_service, State.probe_disk, Store.put_meta)
 
 
 def divide():

@@ -8,12 +8,13 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from shoal.node.storage.data_files import KEY_FILE_NAME, RETRY_S
+from shoal.node.storage.data_files import KEY_FILE_NAME
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.storage.state import State, open_state
 from shoal.node.storage.store import Store
 from shoal.node.storage.write_queue import Durability
+from shoal.node.storage.writer import RETRY_S
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.swim.effects import Contact, ForgetContact, PersistContact, PersistPresence, PersistReserve
@@ -49,7 +50,7 @@ async def test_first_start_creates_all_files(tmp_path: Path) -> None:
 
 async def test_flushed_state_survives_a_kill(tmp_path: Path, nursery: trio.Nursery) -> None:
     state = await _opened(tmp_path / "d")
-    nursery.start_soon(state.run)
+    nursery.start_soon(state.store.writer.run)
     state.put(PersistPresence(True))
     state.put(PersistPresence(False))
     state.put(PersistReserve(9_000_000))
@@ -93,7 +94,7 @@ async def test_failed_write_is_reported_and_retried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     state = await _opened(tmp_path / "d")
-    nursery.start_soon(state.run)
+    nursery.start_soon(state.store.writer.run)
     with monkeypatch.context() as broken:
         broken.setattr(Store, "_commit", refuse_commit)
         state.put(PersistContact(_contact(1)))
@@ -118,7 +119,7 @@ async def test_flush_retries_a_failed_write_immediately(
 ) -> None:
     """Otherwise the client could time out before it gets a response."""
     state = await _opened(tmp_path / "d")
-    nursery.start_soon(state.run)
+    nursery.start_soon(state.store.writer.run)
     monkeypatch.setattr(Store, "_commit", refuse_commit)
     state.put(PersistPresence(True))
     with trio.fail_after(RETRY_S - 1):
