@@ -144,7 +144,7 @@ class Stubs(Handlers):
             given = request.query()
             options = read_options(catalog, schema, given) if schema else read_block_options(catalog, given)
             result: Any = lookup(path_parameter(name, request), given) or []
-            return Listing((), (), lambda _: result, result), options
+            return Listing((), (), lambda _: result), options
 
         plan.__doc__ = summary
         return Lister(self._facade, self._access).handler(plan)
@@ -156,7 +156,7 @@ class Stubs(Handlers):
         def plan(request: Request, name: str) -> Plan:
             options = read_options(self._facade.catalog, schema, request.query())
             watches = service_watches(path_parameter(name, request, SERVICE_NAME_MISSING))
-            return Listing(watches, (), lambda _: [], [], may_be_cached=bool(schema)), options
+            return Listing(watches, (), lambda _: [], may_be_cached=bool(schema)), options
 
         plan.__doc__ = summary
         return Lister(self._facade, self._access).handler(plan)

@@ -182,7 +182,7 @@ def _free_memory(request: QuartRequest) -> None:
     """A request can outlive its response: in a reference cycle, or in the context of a task that it started."""
     request.drop_body()
     request.parsed.body = b""
-    request.parsed.denial = request.rejection = request.body_error = None  # their tracebacks lead back to the request
+    request.rejection = request.body_error = None  # their tracebacks lead back to the request
 
 
 async def _ignore_push_promise(path: str, headers: Headers) -> None:

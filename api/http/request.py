@@ -226,9 +226,7 @@ class Request:
         "body",
         "called_at",
         "cancel_scope",
-        "denial",
         "has_backed_off",
-        "is_hidden",
         "is_redacted",
         "parameters",
         "remote_slots",
@@ -256,9 +254,6 @@ class Request:
         """The `perf_counter` when the handler was called."""
         self.token_id = ""
         """The token that authorized the request or came with a loopback read; otherwise empty."""
-        self.denial: Problem | None = None
-        """The error that a filtered list responds with, unless its handler hides the entries."""
-        self.is_hidden = False
         self.is_redacted = False
         """Whether details must be left out, because `--loopback-reads` or `Remote.REDACTED` admitted it."""
         self._parsed: dict[object, Any] = {}

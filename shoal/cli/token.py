@@ -28,7 +28,8 @@ def token() -> None:
     that runs with --cluster-tokens.
 
     The scopes are admin (which allows everything), node:read, agent:read, agent:write, peers.read, peers.write,
-    service:read, service:write, event:read and event:write. A write scope does not include the matching read scope.
+    service:read, service:write, event:read and event:write. Of the write scopes, only service:write includes the
+    matching read scope.
     """
 
 
@@ -85,11 +86,11 @@ def create(
 
 
 def _warn_of_missing_reads(scopes: list[str]) -> None:
-    """Point out write scopes without their read scopes, which Consul's users expect to be included."""
-    reads = dict.fromkeys(scope.replace("write", "read") for scope in scopes)
+    """Point out write scopes without their read scopes, which Consul's users expect. Only service:write has it."""
+    reads = dict.fromkeys(scope.replace("write", "read") for scope in scopes if scope != "service:write")
     missing = ",".join(scope for scope in reads if scope not in scopes)
     if missing and "admin" not in scopes:
-        note = f"write does not include read: if the client also reads, create its token with {missing} as well"
+        note = f"write does not include read here: if the client also reads, create its token with {missing} as well"
         print_text(escape(note), err=True)
 
 

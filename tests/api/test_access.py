@@ -15,21 +15,15 @@ from shoal.protocol.error import InvalidRequest
 from tests.api.http_client import ADMIN, HttpResponse, fetch, fetch_app, fetch_consul, make_consul_app
 from tests.api.memory_node import ADMIN_TOKEN, WEAK_TOKEN, MemoryNode, remote_service, token_of, token_without
 from tests.api.observe import count_calls, snapshot
-from tests.api.route_table import APPS, ARGUMENTS, CONSUL_ROUTES, NATIVE_ROUTES, OPEN, STREAMS, concrete
+from tests.api.route_table import APPS, ARGUMENTS, NATIVE_ROUTES, OPEN, STREAMS, concrete
 from tests.support.effort import long_cases
 
 METHODS = ("GET", "POST", "PUT", "DELETE", "PATCH")
 UNKNOWN = "shoal-nobody-has-this-one"
 
 
-FILTERED = {
-    rule
-    for rule, methods in CONSUL_ROUTES.items()
-    if rule in ("/v1/agent/members", "/v1/agent/services", "/v1/agent/checks", "/v1/event/list")
-    or rule.endswith("/execute")
-    or (rule.startswith(("/v1/catalog/", "/v1/health/", "/v1/coordinate/")) and "GET" in methods)
-}
-"""Consul lists that are empty if the token lacks the scope."""
+NEEDS_SERVICES_TOO = {"/v1/catalog/node/<rest:name>", "/v1/catalog/node-services/<rest:name>"}
+"""These show a node with its services. test_hidden_services.py covers their second scope."""
 
 
 BEHIND = {"/v1/peers/self": {"GET", "PUT"}}
@@ -112,9 +106,10 @@ async def test_each_route_requires_its_scope_or_admin(name: str, rule: str, acl:
         view = _node()
         app, before, lookups = build(view, acl), snapshot(view), count_calls(view.node.tokens, "find")
         is_asked = scope is not None and (acl or scope in ALWAYS_ENFORCED)
+        granting = [scope, Scope.SERVICE_WRITE] if scope is Scope.SERVICE_READ else [scope] if scope else []
         refused = {"missing": "", "unknown": UNKNOWN, "none": WEAK_TOKEN}
         if scope is not None:
-            refused |= {other.value: token_of(other) for other in Scope if other not in (scope, Scope.ADMIN)}
+            refused |= {other.value: token_of(other) for other in Scope if other not in (*granting, Scope.ADMIN)}
             refused["all but it"] = token_without(scope)
         for case, token in refused.items():
             answer = await _ask(app, method, rule, _bearer(token) if token else {})
@@ -124,20 +119,13 @@ async def test_each_route_requires_its_scope_or_admin(name: str, rule: str, acl:
             else:
                 assert _is_allowed(answer), (method, case)
         assert is_asked or lookups == [], "a token is not looked at where none is asked for"
-        for token in (ADMIN_TOKEN, *([token_of(scope)] if scope else [])):
+        accepted = [token_without(Scope.AGENT_WRITE)] if rule in NEEDS_SERVICES_TOO else map(token_of, granting)
+        for token in (ADMIN_TOKEN, *accepted):
             assert _is_allowed(await _ask(app, method, rule, _bearer(token))), (method, token)
 
 
 def _check_refusal(name: str, rule: str, method: str, case: str, answer: HttpResponse) -> None:
     """Check that an error uses its dialect's wording, whether or not the resource exists."""
-    if name == "consul" and rule in FILTERED and case != "unknown":
-        if rule == "/v1/coordinate/node/<rest:name>":  # as for an unknown node
-            assert (answer.status, answer.body) == (404, b"")
-            return
-        assert answer.status == 200
-        listed = answer.json["Nodes"] if rule.endswith("/execute") else answer.json
-        assert not listed or listed == {"Node": None, "Services": None}
-        return
     if rule not in NATIVE_ROUTES and not rule.startswith("/v1/peers"):
         unknown = "ACL not found" if name == "consul" else "ACL token not found"
         sentence = unknown if case == "unknown" else "Permission denied"
@@ -251,7 +239,7 @@ async def test_native_routes_on_the_consul_listener_ignore_a_query_token(rule: s
 async def test_consul_anonymous_token_counts_as_no_token() -> None:
     for headers in ({}, {"X-Consul-Token": "anonymous"}):
         answer = await fetch_app(make_consul_app(_node(), acl=True), "GET", "/v1/catalog/nodes", headers)
-        assert (answer.status, answer.json) == (200, [])
+        assert (answer.status, answer.text) == (403, "Permission denied")
     answer = await fetch_app(make_consul_app(_node(), acl=True), "GET", "/v1/agent/self?token=anonymous")
     assert (answer.status, answer.text) == (403, "Permission denied")
 
@@ -267,13 +255,13 @@ async def test_consul_leave_requires_admin_even_without_acls() -> None:
 
 
 @pytest.mark.parametrize("token", ["", WEAK_TOKEN])
-async def test_consul_list_filtered_by_acls_has_an_index_to_block_on(token: str) -> None:
+async def test_reader_without_the_scope_is_rejected_instead_of_told_that_nothing_exists(token: str) -> None:
     view = MemoryNode()
     view.add_remote("n2", remote_service("db"))
     headers = _bearer(token) if token else {}
-    answer = await fetch_consul(view, "GET", "/v1/catalog/service/db", headers=headers, acl=True)
-    assert (answer.status, answer.json) == (200, [])
-    assert int(answer.headers["x-consul-index"]) > 0
+    for target in ("/v1/catalog/services", "/v1/health/service/db?passing", "/v1/health/service/db?index=99&wait=5m"):
+        answer = await fetch_consul(view, "GET", target, headers=headers, acl=True)
+        assert (answer.status, answer.text) == (403, "Permission denied")
 
 
 @pytest.mark.parametrize(

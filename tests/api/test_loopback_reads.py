@@ -100,7 +100,7 @@ async def test_node_has_its_services_unless_a_remote_token_lacks_the_scope(view,
 
 @pytest.mark.slow
 @LISTENERS
-@pytest.mark.parametrize("scope", [Scope.SERVICE_WRITE, Scope.NODE_READ])
+@pytest.mark.parametrize("scope", [Scope.EVENT_WRITE, Scope.NODE_READ])
 async def test_a_token_without_the_scope_gets_what_no_token_gets(view, build, paths, scope):
     app, headers = build(view, ON), {"Authorization": f"Bearer {token_of(scope)}"}
     for path in paths:
@@ -113,10 +113,10 @@ async def test_a_token_without_the_scope_gets_what_no_token_gets(view, build, pa
 @pytest.mark.parametrize(
     ("client", "token", "more"),
     [
-        ("10.0.0.1", token_of(Scope.SERVICE_WRITE), {}),
+        ("10.0.0.1", token_of(Scope.EVENT_WRITE), {}),
         ("10.0.0.1", token_of(Scope.NODE_READ), {}),
         ("127.0.0.1", token_of(Scope.NODE_READ), {"Via": "1.1 proxy"}),
-        ("127.0.0.1", token_of(Scope.SERVICE_WRITE), {"User-Agent": "Mozilla/5.0"}),
+        ("127.0.0.1", token_of(Scope.EVENT_WRITE), {"User-Agent": "Mozilla/5.0"}),
         ("127.0.0.1", "wrong", {}),
     ],
 )
@@ -131,7 +131,7 @@ async def test_remote_clients_and_invalid_tokens_gain_nothing(view, build, paths
 
 async def test_a_token_that_is_revoked_during_a_blocking_query_gets_nothing(view, nursery):
     app = build_consul_app(view, ON)
-    secret, token = await view.tokens.create("app", ["service:write"], None)
+    secret, token = await view.tokens.create("app", ["event:write"], None)
     index = (await fetch_app(app, "GET", "/v1/health/service/api")).headers["x-consul-index"]
 
     async def revoke_and_register():
@@ -210,7 +210,7 @@ async def test_a_blocking_query_wakes_with_the_change(view, nursery):
 @pytest.mark.parametrize("server", ["h11", "hypercorn"])
 @pytest.mark.parametrize(
     ("path", "scope"),
-    [("services", None), ("services", Scope.SERVICE_WRITE), ("node/n1", Scope.NODE_READ)],
+    [("services", None), ("services", Scope.EVENT_WRITE), ("node/n1", Scope.NODE_READ)],
 )
 async def test_identical_requests_from_two_clients_are_not_replayed_to_each_other(
     view, server, path, scope, monkeypatch

@@ -29,7 +29,7 @@ SWEEPER = bearer(token_without(Scope.AGENT_WRITE))
 LISTED = {"ID": "shoal-metrics", "Name": "shoal", "Address": "127.0.0.1", "Port": 4646}
 
 
-@pytest.mark.parametrize("fields", [{}, {"is_filtered": True}, {"scopes": lambda _: []}])
+@pytest.mark.parametrize("fields", [{}, {"scopes": lambda _: []}])
 async def test_handler_that_checks_nothing_is_closed(fields):
     view = MemoryNode(1)
     app, handler = make_app(view), operation(Scope.NODE_READ, **fields)(lambda _: Response(b"secret"))
@@ -49,7 +49,8 @@ def test_route_table_refuses_what_it_cannot_enforce():
 async def test_service_whose_id_reads_like_a_route_needs_the_scope():
     view = MemoryNode(1)
     await view.services.register_service(remote_service("register", "web"))
-    assert (await fetch_consul(view, "GET", "/v1/agent/service/register", None, WRITER, acl=True)).status == 403
+    stranger = bearer(token_without(Scope.SERVICE_READ))
+    assert (await fetch_consul(view, "GET", "/v1/agent/service/register", None, stranger, acl=True)).status == 403
 
 
 async def sign_in(view):

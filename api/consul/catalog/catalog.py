@@ -37,11 +37,15 @@ from shoal.protocol.catalog.registration import SERVICE_NAME_MISSING
 from shoal.protocol.catalog.service import Service
 
 NO_NODE: Final[ConsulNodeServiceList] = {"Node": None, "Services": None}
-"""Consul's response for a node that is unknown or hidden from the token."""
+"""Consul's response for a node that is unknown."""
 
 
 def _instance_shapes(instances: list[Instance]) -> Iterator[ConsulInstance]:
     return (instance_shape(one.node, one.service) for one in instances)
+
+
+def _node_scopes(_request: Request) -> tuple[Scope, ...]:
+    return Scope.NODE_READ, Scope.SERVICE_READ
 
 
 class CatalogRoutes(Handlers):
@@ -61,7 +65,7 @@ class CatalogRoutes(Handlers):
         def build(directory: Directory) -> Steps[JsonList]:
             return JsonList(map(node_shape, (yield from directory.nodes())), options.keep)
 
-        return Listing((TopicWatch("nodes"),), ("nodes",), build, []), options
+        return Listing((TopicWatch("nodes"),), ("nodes",), build), options
 
     @operation(Scope.SERVICE_READ, CACHED, *LISTING, answer=ServiceTags, is_discovery=True)
     def services(self, request: Request) -> Plan:
@@ -76,7 +80,7 @@ class CatalogRoutes(Handlers):
             tags = yield from directory.services(keep if options.filter_text else None)
             return JsonObject((name, JsonList(held)) for name, held in (yield from tags.in_order()))
 
-        return Listing(watches, ("services",), build, {}, Covers.ALL_SERVICES, may_be_cached=True), options
+        return Listing(watches, ("services",), build, Covers.ALL_SERVICES, may_be_cached=True), options
 
     @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances, is_discovery=True)
     def service(self, request: Request, name: str) -> Plan:
@@ -87,48 +91,42 @@ class CatalogRoutes(Handlers):
         instances = InstanceList(read_lookup(name, options), options, _instance_shapes, with_checks=False)
         key = ("service", name.lower(), instances.lookup.tags)
         watches = service_watches(name)
-        listing = Listing(watches, key, instances.build, [], Covers.INSTANCES, may_be_cached=True, instances=instances)
+        listing = Listing(watches, key, instances.build, Covers.INSTANCES, may_be_cached=True, instances=instances)
         return listing, options
 
-    @operation(Scope.NODE_READ, *LISTING, answer=NodeServices, is_discovery=True)
+    @operation(Scope.NODE_READ, *LISTING, answer=NodeServices, scopes=_node_scopes, is_discovery=True)
     def node(self, request: Request, name: str) -> Plan:
-        """Show a node and its services, or null for an unknown node. The services need `service:read` too."""
+        """Show a node and its services, or null for an unknown node. The token needs `service:read` too."""
         options = read_options(self._facade.catalog, NODE_SERVICE, request.query())
         path_parameter(name, request, NODE_NAME_MISSING)
-        with_services = self._shows_services(request)
 
         def build(directory: Directory) -> JsonObject | None:
             node = directory.node(name)
             if node is None:
                 return None
-            services = directory.services_of(node) if with_services else []
+            services = directory.services_of(node)
             shapes = ((service.value.id, indexed_service_shape(service)) for service in services)
             return JsonObject.of(ConsulNodeServices, Node=node_shape(node), Services=JsonObject(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("node", name, with_services), build, None, Covers.INSTANCES), options
+        return Listing(watches, ("node", name), build, Covers.INSTANCES), options
 
-    @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList, is_discovery=True)
+    @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList, scopes=_node_scopes, is_discovery=True)
     def node_services(self, request: Request, name: str) -> Plan:
         """Show a node and a list of its services. Both are null for an unknown node.
 
-        The list is empty unless the token also has `service:read`.
+        The token needs `service:read` too.
         """
         options = read_options(self._facade.catalog, NODE_SERVICE, request.query())
         path_parameter(name, request, NODE_NAME_MISSING)
-        with_services = self._shows_services(request)
 
         def build(directory: Directory) -> JsonObject | ConsulNodeServiceList:
             node = directory.node(name)
             if node is None:
                 return NO_NODE
-            services = directory.services_of(node) if with_services else []
+            services = directory.services_of(node)
             shapes = map(indexed_service_shape, services)
             return JsonObject.of(ConsulNodeServiceList, Node=node_shape(node), Services=JsonList(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("node services", name, with_services), build, NO_NODE, Covers.INSTANCES), options
-
-    def _shows_services(self, request: Request) -> bool:
-        """Return whether a node's services are visible. The result differs, so this belongs in its cache key."""
-        return self._access.allows(request, Scope.SERVICE_READ) or self._access.has_loopback_reads(request)
+        return Listing(watches, ("node services", name), build, Covers.INSTANCES), options

@@ -32,22 +32,19 @@ AREA: Final = "wan"
 class CoordinateRoutes(Handlers):
     """The reads under /v1/coordinate."""
 
-    @operation(Scope.NODE_READ, PRETTY, answer=DatacenterCoordinates, is_filtered=True)
+    @operation(Scope.NODE_READ, PRETTY, answer=DatacenterCoordinates)
     def datacenters(self, request: Request) -> Steps[Response]:
         """List the datacenters and their nodes' coordinates, starting with this node's datacenter."""
-        return self._datacenters(request, self._access.shows(request))
-
-    def _datacenters(self, request: Request, is_shown: bool) -> Steps[Response]:
         catalog = self._facade.catalog
         require_sync(request, catalog)
         nodes: dict[str, list[CatalogNode]] = {}
-        for node in catalog.nodes() if is_shown else ():
+        for node in catalog.nodes():
             if node.coordinate is not None:
                 nodes.setdefault(node.datacenter.lower(), []).append(node)
             yield
         # External nodes can outlive the members of their datacenter.
         spellings = (group[0].datacenter for group in nodes.values())
-        names = distinct_datacenters(spellings, preferred=catalog.datacenters()) if is_shown else []
+        names = distinct_datacenters(spellings, preferred=catalog.datacenters())
         groups = ((name, nodes.get(name.lower(), [])) for name in names)
         shapes = (
             JsonObject.of(ConsulDatacenterPlaces, Datacenter=name, AreaID=AREA, Coordinates=_coordinates(group))
@@ -67,7 +64,7 @@ class CoordinateRoutes(Handlers):
 
         watches = (COORDINATES, TopicWatch("nodes"))
         key = ("coordinates", is_other_segment)
-        return Listing(watches, key, build, [], shows_coordinates=True), options
+        return Listing(watches, key, build, shows_coordinates=True), options
 
     @operation(Scope.NODE_READ, SEGMENT, *BLOCKING, answer=Coordinates)
     def node(self, request: Request, name: str) -> Plan:
@@ -82,7 +79,7 @@ class CoordinateRoutes(Handlers):
 
         watches = (COORDINATES, *node_watches(self._facade.catalog, name, options))
         key = ("coordinate", name, is_other_segment)
-        return Listing(watches, key, build, NotFound(), shows_coordinates=True), options
+        return Listing(watches, key, build, shows_coordinates=True), options
 
 
 def _coordinates(nodes: Iterable[CatalogNode]) -> JsonList:

@@ -14,9 +14,7 @@ from tests.api.read_routes import APPS, READS, make_view, target_of
 NODES_ONLY = {"X-Consul-Token": token_of(Scope.NODE_READ)}
 BOTH = {"X-Consul-Token": token_without(Scope.AGENT_WRITE)}
 
-node_routes = pytest.mark.parametrize(
-    ("path", "empty"), [("/v1/catalog/node/n2", {}), ("/v1/catalog/node-services/n2", [])], ids=["map", "list"]
-)
+node_routes = pytest.mark.parametrize("path", ["/v1/catalog/node/n2", "/v1/catalog/node-services/n2"])
 
 
 def node_with_service():
@@ -27,17 +25,18 @@ def node_with_service():
 
 @node_routes
 @pytest.mark.parametrize("query", ["", "?filter=Service==payroll"])
-async def test_each_token_gets_its_own_variant_of_a_cached_node(path, empty, query):
+async def test_cached_node_needs_both_scopes(path, query):
     app = make_consul_app(node_with_service(), acl=True)
     hidden, full, hidden_again = [
         await fetch_app(app, "GET", path + query, token) for token in (NODES_ONLY, BOTH, NODES_ONLY)
     ]
     assert "payroll" in full.text
-    assert hidden.json == hidden_again.json == {"Node": full.json["Node"], "Services": empty}
+    assert hidden.status == hidden_again.status == 403
+    assert (await fetch_app(app, "GET", path + query, {"X-Consul-Token": token_of(Scope.SERVICE_READ)})).status == 403
 
 
 @node_routes
-async def test_blocking_queries_that_wake_together_get_their_own_variants(path, empty):
+async def test_blocking_query_needs_both_scopes(path):
     view = node_with_service()
     app = make_consul_app(view, acl=True)
     index = (await fetch_app(app, "GET", path, BOTH)).headers["x-consul-index"]
@@ -52,10 +51,10 @@ async def test_blocking_queries_that_wake_together_get_their_own_variants(path, 
         await trio.testing.wait_all_tasks_blocked()
         view.add_remote("n2", remote_service("ledger"))
     assert "ledger" in responses["full"].text
-    assert responses["hidden"].json["Services"] == empty
+    assert responses["hidden"].status == 403
 
 
-async def test_replayed_request_gets_its_own_variant():
+async def test_replayed_request_needs_both_scopes():
     async with serving(make_consul_app(node_with_service(), acl=True)) as address:
         client = await RawClient.connect(address)
         async with client.stream:
@@ -66,7 +65,7 @@ async def test_replayed_request_gets_its_own_variant():
 
 
 @node_routes
-async def test_services_are_shown_to_any_token_without_acls(path, empty):
+async def test_services_are_shown_to_any_token_without_acls(path):
     assert "payroll" in (await fetch_app(make_consul_app(node_with_service()), "GET", path, NODES_ONLY)).text
 
 

@@ -103,12 +103,14 @@ async def test_admin_token_has_every_scope(node: Node, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("scope", [scope for scope in Scope if scope is not Scope.ADMIN])
 async def test_token_has_only_its_own_scopes(node: Node, scope: Scope) -> None:
-    """Write does not imply read."""
+    """Of the write scopes, only `service:write` includes its read scope."""
     tokens = Facade(node).tokens
     secret, made = await tokens.create("ci", [scope.value], None)
     assert secret not in repr(made)
     assert tokens.authorize(secret, scope) == made.id
-    for other in set(Scope) - {scope}:
+    included = {Scope.SERVICE_READ} if scope is Scope.SERVICE_WRITE else set()
+    assert all(tokens.authorize(secret, other) == made.id for other in included)
+    for other in set(Scope) - {scope, *included}:
         with pytest.raises(MissingScope):
             tokens.authorize(secret, other)
     assert [token.stored.name for token in tokens.list()] == ["admin.token", "ci"]

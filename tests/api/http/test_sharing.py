@@ -94,8 +94,8 @@ async def test_polled_targets_are_built_once_for_each_client_address(view, count
 async def test_list_of_events_is_built_once_for_each_event_and_hidden_without_the_scope(view, count_builds):
     app = make_consul_app(view, acl=True)
 
-    async def names(query="", headers=ADMIN):
-        return [one["Name"] for one in (await fetch_app(app, "GET", f"/v1/event/list?{query}", headers)).json]
+    async def names(query=""):
+        return [one["Name"] for one in (await fetch_app(app, "GET", f"/v1/event/list?{query}", ADMIN)).json]
 
     view.user_event(2, "a")
     assert await names() == await names("index=1") == ["a"]
@@ -103,7 +103,8 @@ async def test_list_of_events_is_built_once_for_each_event_and_hidden_without_th
     assert await names() == await names("index=1") == ["a", "b"]
     assert count_builds() == 2
     assert await names("name=b") == ["b"]
-    assert await names(headers={"X-Consul-Token": token_without(Scope.EVENT_READ)}) == []
+    weak = {"X-Consul-Token": token_without(Scope.EVENT_READ)}
+    assert (await fetch_app(app, "GET", "/v1/event/list?", weak)).status == 403
 
 
 @pytest.mark.parametrize("path", [WEB, "/v1/cluster/nodes/n1"])

@@ -41,10 +41,10 @@ def test_token_create_prints_only_the_secret_on_stdout(agent: FakeAgent, run: Ru
 @pytest.mark.parametrize(
     ("scopes", "missing"),
     [
-        ("service:write,node:read", ["service:read"]),
+        ("service:write,node:read", []),
         ("agent:write,event:write,peers.write", ["agent:read", "event:read", "peers.read"]),
-        ("service:write,service:read", []),
-        ("service:write,admin", []),
+        ("event:write,event:read", []),
+        ("agent:write,admin", []),
     ],
 )
 def test_token_create_names_the_read_scopes_that_write_does_not_include(agent, run, options, scopes, missing):
