@@ -18,7 +18,7 @@ Each further subject has its own histories and checks:
     datacenters            site_episodes; datacenter_reads, datacenters
     replaced hosts         turnover_episodes, turnover_steps, entries; entry_reads, copies, durability
     one host's trouble     bystander_episodes, drill; outages, alarms, bystanders
-    the last hosts         survivor_episodes; list_reads, balancers
+    the last hosts         survivor_episodes; list_reads, balancers, watchers
     planned downtime       paging_episodes, paging_steps; expectations, maintenance
     failing disks          disk_episodes, disk_steps; disk_fault, disks
 """

@@ -91,7 +91,7 @@ class Datacenters:
         for front_end, result in found.failover.items():
             if result not in expected:
                 yield rule, f"the {front_end} query for {service} has {show_lookup(result)}, although {state}"
-        if sources and found.source not in sources:
+        if sources and found.source is not None and found.source not in sources:
             yield "failover/source", f"Datacenter and Failovers are {found.source} for {service}, although {state}"
 
     def _usable_from(self, node: Observer, datacenter: str) -> float:

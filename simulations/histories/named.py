@@ -23,6 +23,10 @@ _TEXTS = {
     "restart-within-host-timeout": "lan 3 host-timeout=60; split n3; wait 15; restart n2; wait 15; heal",
     "crash-behind-sidecar": "lan 3 host-timeout=30 restart-grace=30; sidecar n3; crash n3; wait 25; start n3",
     "two-of-eight-cut-off": "lan 8; split n1 n2",
+    "watcher-cut-off": "lan 5; register n2 n3 n4 n5; deploy 1 n2 n3 n4; wait 10; split n1; wait 80; heal",
+    "watcher-cut-off-from-two-sites": (
+        "lan 5 dc2=n4,n5; register n2 n3 n4 n5; deploy 1 n1 n4 n5; wait 10; split n1; wait 80; heal"
+    ),
     "failover-and-back": (
         "lan 3 dc2=n3; register n1 n2 n3; fail-check n1; wait 2; fail-check n2; wait 25; pass-check n2"
     ),

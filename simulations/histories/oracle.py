@@ -24,6 +24,7 @@ A violation is named after its promise, and the way in which that was broken:
     external     An external entry outlives its hosts, and what was removed stays removed. See `durability`.
     bystander    The troubles of a host that offers nothing change no other host's answers. See `bystanders`.
     lists        The errors of the lists of services end, and the lists are then right. See `balancers`.
+    watcher      A client that watches one service keeps its backends while its node is cut off. See `watchers`.
     maintenance  A host that is down in maintenance raises no finding for an hour. See `maintenance`.
     disk         A failing disk decides the response to a change, never its effect. See `disks` and `disk_steps`.
     drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
@@ -55,6 +56,7 @@ from shoal.simulations.histories.staleness import find_stale, find_stale_instanc
 from shoal.simulations.histories.true_status import TrueStatus
 from shoal.simulations.histories.truth import Member
 from shoal.simulations.histories.view import LIVE, Answer, Lookup, View, show_lookup
+from shoal.simulations.histories.watchers import Watchers
 from shoal.simulations.histories.wording import join, names_of
 from shoal.simulations.operations.machine import DEPLOYED_SERVICE, SHARED_SERVICE
 from shoal.simulations.result import Violation
@@ -80,6 +82,7 @@ class Oracle:
         self._allowances = Allowances(ledger.truth, ledger.conditions)
         self._bystanders = Bystanders(ledger, self.counts)
         self._balancers = Balancers(ledger, self.counts)
+        self._watchers = Watchers(ledger, self.counts)
         self._maintenance = Maintenance(ledger, self.counts)
         self._disks = Disks(ledger.truth, self.counts)
         self._true_status = TrueStatus(ledger, self._disks, is_skewed=is_skewed)
@@ -95,6 +98,7 @@ class Oracle:
         for member, view in views.items():
             follow_isolation(self._truth, nodes[member], view)
             self.report(member, find_lasting_errors(self._truth, nodes[member], view))
+            self.report(member, self._watchers.check(nodes[member], view))
         views = {member: self._excuse_dialects(nodes[member], view) for member, view in views.items()}
         self._ledger.record(views)
         self.is_waiting = False
@@ -136,6 +140,7 @@ class Oracle:
 
     def _excuse_dialects(self, node: Observer, view: View) -> View:
         """Return the view without the differences between the front ends that the manual allows."""
+        view = self._watchers.excuse(node, view)
         return excuse_expired_grace(self._truth, node, excuse_lone_restart(self._truth, node, view))
 
     def _is_overdue(self, deadline: float) -> bool:

@@ -69,8 +69,8 @@ class DatacenterLookups(NamedTuple):
     """By the datacenter that the request names."""
     failover: dict[str, Lookup]
     """For `NAME.query.consul` and /v1/query/NAME/execute."""
-    source: tuple[str, int]
-    """`Datacenter` and `Failovers` in the response of that route."""
+    source: tuple[str, int] | None
+    """`Datacenter` and `Failovers` in the response of that route. None if it has failed, and was allowed to."""
 
     def map_lookups(self, change: Callable[[dict[str, Lookup]], dict[str, Lookup]]) -> "DatacenterLookups":
         """As in `View`."""
