@@ -1,6 +1,7 @@
 """The request bodies of the Consul dialect, for OpenAPI. A test compares them with the fields that the handlers read.
 
-Keys match regardless of case and underscores. Unknown keys are logged and ignored, and null counts as missing.
+Keys match regardless of case and underscores. Null counts as missing. An unknown key is an error, unless
+`protocol.catalog.unused_fields` lists it.
 """
 
 from typing import Any, TypedDict

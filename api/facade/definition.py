@@ -15,7 +15,7 @@ def read_definition(given: Mapping[str, Any]) -> tuple[Service, list[CheckDefini
     """Return the service, its checks, and a warning for each key that has no effect.
 
     Raises:
-        InvalidRequest: a key is misspelled, a value is invalid, or parts contradict each other.
+        InvalidRequest: a key is unknown, a value is invalid, or parts contradict each other.
     """
     warnings: list[str] = []
     try:

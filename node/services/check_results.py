@@ -76,7 +76,7 @@ class CheckResults:
             self.unschedule(definition.id)
         if definition.kind is CheckKind.TTL:
             self._ttls.arm(definition.id, trio.current_time() + definition.ttl_s)
-        elif before is None or not definition.runs_like(before) or definition.kind is CheckKind.ALIAS:
+        elif not self._runner.is_running(definition) or definition.kind is CheckKind.ALIAS:
             self._states.forget(definition.id)
             self._runner.start(definition)  # an unchanged check keeps its schedule, or it might never run
 

@@ -10,11 +10,12 @@ from urllib.parse import urlsplit
 import click
 from click.core import ParameterSource
 
+from shoal.api.answers.services import RegistrationAnswer
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import AddressParam, DurationParam, PathParam, TagParam
 from shoal.cli.root import Failure
 from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
-from shoal.client.error import NOT_STORED, ClientError, RefusedError
+from shoal.client.error import ClientError, RefusedError
 from shoal.protocol.address import check_host
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.escape import escape
@@ -44,7 +45,7 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
     """Register a service with the agent, replacing any service with the same ID.
 
     The agent stores the service, runs its checks and tells the cluster. A new check is critical until it first passes.
-    A file has the format of the agent's own service definitions.
+    A file has the format of the agent's own service definitions. If one service is rejected, none is registered.
 
     \b
     Examples:
@@ -65,20 +66,8 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
         definitions, warnings = read_service_file(file)
         for warning in warnings:
             print_text(f"shoal: {escape(warning)}", err=True)
-    registered = []
-    unsaved_count = 0
-    for definition in definitions:
-        name = definition.pop("name")
-        port = definition.pop("port", 0)
-        try:
-            one = session.client._register(name, port, definition)  # without Python's warnings: it prints its own
-        except RefusedError as error:
-            if error.code != NOT_STORED:
-                raise
-            print_text(f"shoal: {escape(error.sentence)}", err=True)
-            unsaved_count += 1  # a full disk must not keep the other services from taking effect
-            continue
-        registered.append(one)
+    registered = _send(session, definitions)
+    for one in registered:
         for warning in one.get("warnings", ()):
             if not any(shown.endswith(warning) for shown in warnings):  # the agent repeats those about the file
                 print_text(f"shoal: {escape(warning)}", err=True)
@@ -88,12 +77,18 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
             print_text(escape(f"registered {one['id']}{note}"))
     if session.as_json:
         print_json(registered)
-    if unsaved_count:
-        raise Failure(f"the agent could not save {unsaved_count} of {len(definitions)} registrations")
+
+
+def _send(session: Session, definitions: list[dict[str, Any]]) -> list[RegistrationAnswer]:
+    """Register all of the services in one request, so that the agent accepts all or none."""
+    path = "/v1/cluster/registrations"
+    if len(definitions) == 1:  # an error about a single service need not name it
+        return [session.client.request("PUT", path, body=definitions[0], answer=RegistrationAnswer)]
+    return session.client.request("PUT", path, body=definitions, answer=list[RegistrationAnswer])
 
 
 def _read_flags(**flags: Any) -> dict[str, Any]:
-    """Return the arguments for `Client.register`."""
+    """Return the body of a registration."""
     if not flags["name"] or (flags["port"] is None and flags["check_ttl"] is None):
         raise click.UsageError("pass NAME with --port or --check-ttl, or pass --file")
     for name in ("check_interval", "check_ttl"):

@@ -5,8 +5,7 @@ import threading
 
 import pytest
 
-from shoal.node.config import definition_rules
-from shoal.node.config.definition_rules import UNKNOWN_KEYS_MAX, WARNINGS_MAX
+from shoal.node.config.definition_rules import WARNINGS_MAX
 from shoal.protocol.catalog import registration
 from tests.api.http_client import ADMIN, fetch, fetch_consul
 from tests.api.memory_node import MemoryNode
@@ -18,15 +17,24 @@ async def register(body):
     return await fetch(MemoryNode(), "PUT", REGISTRATIONS, ADMIN, json.dumps(body).encode())
 
 
-async def test_only_the_first_unknown_keys_get_suggestions_and_warnings(monkeypatch):
-    compared = []
-    monkeypatch.setattr(definition_rules, "find_typo", lambda key, _: compared.append(key))
-    monkeypatch.setattr(definition_rules, "suggest", lambda key, _: compared.append(key) or "")
-    check = {"ttl": "1s"} | {f"key{number}": 1 for number in range(500)}
+async def test_warnings_are_limited():
+    check = {"ttl": "1s"} | {f"#key{number}": 1 for number in range(500)}
     response = await register({"name": "web", "checks": [check, check]})
     assert response.status == 200
-    assert len(set(compared)) == UNKNOWN_KEYS_MAX
     assert response.json["warnings"][WARNINGS_MAX:] == ["further warnings are omitted"]
+
+
+async def test_services_are_counted_before_they_are_read():
+    response = await register([{"name": "web", "checks": [{"intervl": "1s"}]}] * 3_000)
+    assert response.status == 400
+    assert b"3000 services (the limit is 2048)" in response.body
+
+
+@pytest.mark.parametrize("names", [("web", "web"), ("web", "db")])
+async def test_services_of_one_request_share_no_id(names):
+    response = await register([{"name": name, "checks": [{"id": "up", "ttl": "1s"}]} for name in names])
+    assert response.status == 400
+    assert b"defined twice" in response.body
 
 
 async def test_checks_are_counted_before_they_are_read():

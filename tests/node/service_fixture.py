@@ -57,6 +57,7 @@ class ServiceFixture:
         self.published: dict[bytes, bytes] = {}
         self.news: list[tuple[bytes, bytes | None]] = []
         self.scripts_enabled = False
+        self.local_scripts_enabled = False
         self.check_update_interval = Config(data_dir=directory).check_update_interval
         self.definitions = Definitions()
         self._nursery = nursery
@@ -75,6 +76,7 @@ class ServiceFixture:
         config = Config(
             data_dir=self.directory,
             enable_script_checks=self.scripts_enabled,
+            enable_local_script_checks=self.local_scripts_enabled,
             definitions=self.definitions,
             check_update_interval=self.check_update_interval,
         )

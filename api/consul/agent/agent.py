@@ -95,16 +95,14 @@ class AgentRoutes(Handlers):
         index = index_of(self._facade.catalog, (TopicWatch("services"), TopicWatch("checks")))
         return self._facade.generation, index, self._facade.config
 
-    @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members, is_filtered=True, is_discovery=True)
+    @operation(Scope.NODE_READ, WAN, SEGMENT, EXPRESSION, PRETTY, answer=Members, is_discovery=True)
     def members(self, request: Request) -> Response | Steps[Response]:
-        """List the members, including those that have left. The result is empty if the token lacks the scope."""
+        """List the members, including those that have left."""
         query = request.query()
         if query.first("segment") not in (None, "", SEGMENT_ALL):
             raise failed("Shoal has no network segments: omit segment, or set it to _all")
         keep = read_filter(query.first("filter") or "", MEMBER)
         is_wan = bool(query.first("wan"))
-        if not self._access.shows(request):
-            return json_response(request, [])
         if keep is keep_all:
             listing = self._members.response(is_pretty(query), is_wan)
         else:

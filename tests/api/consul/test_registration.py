@@ -267,13 +267,13 @@ BODIES: list[Any] = [
     ("service", b'{"Name":"s","Address":"\xe9"}', 200, ""),
     ("service", b'{"Name":"s","Name":"t"}', 200, ""),
     ("service", b'{"Name":"s","Check":{"TTL":"1s","Notes":"\xe9"}}', 200, ""),
+    ("check", {"Name": "c", "TTL": "1s", "Unknown": 1}, 400, 'Request decode failed: json: unknown field "Unknown"'),
 ]
 ABSENT_KIND = "Invalid check: {} checks are not supported: use TTL, HTTP, TCP, GRPC or Args"
 DIFFERENT: list[Any] = [
     ("check", {"Name": "c", "Script": "a", "Interval": "1h"}, 200, ""),
     ("check", {"Name": "c", "TTL": "1s", "Interval": "1s"}, 200, ""),
     ("check", {"Name": "c", "TTL": "1s", "HTTP": "http://x"}, 200, ""),
-    ("check", {"Name": "c", "TTL": "1s", "Unknown": 1}, 200, ""),
     ("check", {"Name": "c", "TTL": "1s", "success_before_passing": 3}, 200, ""),
     ("check", {"CheckID": "c", "Name": "c", "TTL": "1s"}, 200, ""),
     ("check", {"Name": "c", "TTL": "1s", "DeregisterCriticalServiceAfter": ""}, 200, ""),

@@ -201,15 +201,15 @@ async def test_accept_header_selects_the_metrics_format(accept, content_type):
 
 
 @pytest.mark.parametrize(("path", "body", "keys"), OBJECTS)
-async def test_unknown_key_is_accepted_and_logged(path, body, keys, caplog):
-    await assert_fields(path, body, keys, [], [{}, {"Empty": ""}, {"Colour": "secret", "Size": 3}])
+async def test_comment_is_accepted_and_logged(path, body, keys, caplog):
+    await assert_fields(path, body, keys, [], [{}, {"Empty": ""}, {"#Colour": "secret", "_Size": 3}])
     [line] = caplog.messages
     assert ("Colour" in line, "Size" in line, "secret" in line) == (True, True, False)
 
 
-async def test_log_of_unknown_keys_is_bounded(caplog, monkeypatch):
+async def test_log_of_ignored_keys_is_bounded(caplog, monkeypatch):
     monkeypatch.setattr(logging.getLogger("shoal.http"), "filters", [RepeatLimit()])
-    body = {"Name": "web", **{f"key\n{number}{'x' * 1_000}": 1 for number in range(10 * LOGGED_KEYS_MAX)}}
+    body = {"Name": "web", **{f"#key\n{number}{'x' * 1_000}": 1 for number in range(10 * LOGGED_KEYS_MAX)}}
     await assert_fields("agent/service/register", body, (), [], [{}] * 3)
     [line] = caplog.messages
     assert (line.count("key\\n"), line.isprintable(), len(line) < 2_000) == (LOGGED_KEYS_MAX, True, True)

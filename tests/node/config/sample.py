@@ -36,7 +36,7 @@ CONSUL = {
         "weights": {"passing": 2, "warning": 1}, "tagged_addresses": {"lan": {"address": "10.0.0.1", "port": 81}},
         "check": {"http": "http://h/", "interval": "10s", "DeregisterCriticalServiceAfter": "90m",
                   "header": {"X": ["1"]}},
-        "connect": {"sidecar_service": {}}, "a_field_of_later_versions": 1,
+        "connect": {"sidecar_service": {}}, "locality": {"region": "eu"},
     },
     "checks": [
         {"name": "up", "service_id": "web-1", "ttl": "30s", "status": "passing"},

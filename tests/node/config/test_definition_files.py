@@ -51,6 +51,10 @@ def load_service(request, tmp_path):
 
 def test_mistakes_are_errors_that_name_the_cause(load_service):
     for fields, words in [
+        ({"health_check": HTTP}, "health_check"),
+        ({"check_http": "http://h/"}, "check_http"),
+        ({"check": HTTP, "chek": HTTP}, "chek"),
+        ({"check": HTTP | {"owner": "a"}}, "owner"),
         ({"mata": {}}, "mata 'meta'"),
         ({"chek": HTTP}, "chek 'check'"),
         ({"Tag": []}, "Tag 'tags'"),
@@ -82,16 +86,13 @@ def test_mistakes_are_errors_that_name_the_cause(load_service):
 
 def test_other_ignored_keys_get_one_warning_each(load_service):
     for fields, key in [
-        ({"team": "a"}, "team"),
-        ({"beta": True, "Meta": {"a": "b"}}, "beta"),
-        ({"post": 1}, "post"),
-        ({"check": HTTP | {"internal": True}}, "internal"),
+        ({"#team": "a"}, "team"),
+        ({"check": HTTP | {"_comment": "a"}}, "comment"),
+        ({"locality": {"region": "eu"}}, "locality"),
         ({"check": HTTP | {"http": "http://[::1/up"}}, "URL"),
         ({"ports": [{"port": 81, "default": True}]}, "ports"),
-        ({"description": ""}, "description"),
         ({"token": "s3cret"}, "token"),
         ({"connect": {"sidecar_service": {}}}, "connect"),
-        ({"check": HTTP | {"owner": "a"}}, "owner"),
         ({"check": {"ttl": "5s", "timeout": "1s"}}, "timeout"),
         ({"check": {"tcp": "h:1", "interval": "1s", "tls_skip_verify": True}}, "tls_skip_verify"),
     ]:
@@ -143,7 +144,18 @@ def test_agent_settings_get_one_warning(tmp_path):
     assert (len(config.definitions.services), config.datacenter == "dc9") == (1, False)
 
 
-@pytest.mark.parametrize("values", [{"servcie": WEB}, {"cheks": []}, WEB])
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"servcie": WEB},
+        {"cheks": []},
+        WEB,
+        {"health_check": HTTP, "service": WEB},
+        {"check_http": "http://h/", "service": WEB},
+        {"health_check": HTTP | {"service_id": "web"}},
+        {"probes": [{"name": "disk", "ttl": "1m"}]},
+    ],
+)
 def test_definition_under_a_wrong_key_is_not_taken_for_settings(tmp_path, values):
     with pytest.raises(ConfigError, match=next(iter(values))):
         load_text(tmp_path, json.dumps(values), "json")

@@ -21,7 +21,7 @@ from tests.node.config.sample import CONSUL, TOML, load_text
 
 
 def test_toml_and_consul_definitions_are_equivalent(tmp_path: Path) -> None:
-    """`[[service]]` in TOML has Consul's fields in snake_case; unknown fields of Consul's own files are ignored."""
+    """`[[service]]` in TOML has Consul's fields in snake_case."""
     defined = load_text(tmp_path, TOML)
     assert defined == load_text(tmp_path, json.dumps(CONSUL), "json")
     assert defined.services == (
@@ -94,13 +94,13 @@ def test_script_checks_need_a_setting(tmp_path: Path, setting: str) -> None:
     [
         ('service = "web"', "service is not a definition: write [[service]]"),
         ("[[service]]\nport = 80", "service 1: Missing service name"),
-        ("[[service]]\nname = 'a'\n[[service]]\nname = 'b'\nprot = 1", "unknown field 'prot'; did you mean 'port'"),
+        ("[[service]]\nname = 'a'\n[[service]]\nname = 'b'\nprot = 1", "unknown field \"prot\"; did you mean 'port'"),
         ("[[service]]\nname = 'a'\nport = '80'", 'service "a": port must be a whole number, not a string'),
         ("[[service]]\nname = 'a'\nport = 70000", 'service "a": Invalid service port 70000'),
         ("[[service]]\nname = 'consul'", "is reserved for this node"),
-        ("[[service]]\nname = 'a'\n[[service.checks]]\nhttps = 'x'", "unknown field 'https'; did you mean 'http'"),
+        ("[[service]]\nname = 'a'\n[[service.checks]]\nhttps = 'x'", "unknown field \"https\"; did you mean 'http'"),
         ("[[service]]\nname = 'a'\n[[service.checks]]\nttl = 30", 'ttl is 30: write a duration with its unit'),
-        ("[[service]]\nname = 'a'\n[[service.checks]]\nservice_id = 'b'", "unknown field 'service_id'"),
+        ("[[service]]\nname = 'a'\n[[service.checks]]\nservice_id = 'b'", "unknown field \"service_id\""),
         ("[[service]]\nname = 'a'\n[[service]]\nname = 'a'", 'service "a": the ID "a" is defined twice'),
         ("[[check]]\nname = 'a'\nttl = '9s'\n[[check]]\nname = 'b'\nid = 'a'\nttl = '9s'", 'the ID "a" is'),
         ("[[check]]\nname = 'a'", 'check "a": Invalid check: TTL must be > 0'),

@@ -30,7 +30,7 @@ def inventory() -> Inventory:
 
 def test_planning_does_not_grow_with_the_inventory(inventory: Inventory) -> None:
     def plan() -> None:
-        inventory.plan_service(WEB, [TTL], replace_checks=True, token_id="t")
+        inventory.plan_services([(WEB, [TTL])], replace_checks=True, token_id="t")
         inventory.plan_removal(WEB.id)
 
     before = count_lines(plan)
@@ -48,15 +48,15 @@ def test_a_check_that_moves_is_not_removed_with_its_former_service(inventory: In
 
 def test_equal_registration_is_an_empty_edit(inventory: Inventory) -> None:
     """A registration that repeats service, checks and token changes nothing; with another token it changes all."""
-    assert not inventory.plan_service(WEB, [TTL, TCP], replace_checks=True, token_id="t")
-    edit = inventory.plan_service(WEB, [TTL, TCP], replace_checks=True, token_id="other")
+    assert not inventory.plan_services([(WEB, [TTL, TCP])], replace_checks=True, token_id="t")
+    edit = inventory.plan_services([(WEB, [TTL, TCP])], replace_checks=True, token_id="other")
     assert (edit.services, edit.checks, edit.token_id) == ({"web1": WEB}, {"up": TTL, "port": TCP}, "other")
 
 
 def test_checks_missing_in_a_registration_are_removed_on_demand(inventory: Inventory) -> None:
     """With `replace_checks` the service's other checks are removed, but not its maintenance."""
-    assert not inventory.plan_service(WEB, [TTL], replace_checks=False, token_id="t")
-    edit = inventory.plan_service(WEB, [TTL], replace_checks=True, token_id="t")
+    assert not inventory.plan_services([(WEB, [TTL])], replace_checks=False, token_id="t")
+    edit = inventory.plan_services([(WEB, [TTL])], replace_checks=True, token_id="t")
     assert edit == Edit(checks={"port": None}, token_id="t")
 
 

@@ -148,3 +148,46 @@ async def test_stored_output_loses_the_keys_of_paths_and_headers(autojump_clock,
     await restart(fixture)
     outputs = [Check.decode("c", value).output for key, value in fixture.news if key == b"cc"]
     assert outputs[0] == shown
+
+
+@pytest.mark.parametrize("container", ["", "db"], ids=["script", "docker"])
+async def test_program_check_stays_critical_while_scripts_are_disabled(autojump_clock, fixture, container):
+    definition = replace(BASE, args=("true",), docker_container=container, interval_s=5.0, deregister_after_s=60.0)
+    await run_for_a_while(fixture, definition)
+
+    fixture.scripts_enabled = False
+    fixture.runs.clear()
+    for wait_s in (600, 1):
+        registry = await fixture.start()
+        assert registry.check("c").status is CheckStatus.CRITICAL
+        await trio.sleep(wait_s)
+        check = registry.check("c")
+        assert (check.status, fixture.runs, list(registry.services())) == (CheckStatus.CRITICAL, [], [WEB.id])
+        assert "enable_script_checks" in check.output
+        assert "enable_script_checks" in registry.reason(check)
+
+    fixture.scripts_enabled = True
+    registry = await fixture.start()
+    assert registry.check("c").status is CheckStatus.CRITICAL  # its last result is from before the pause
+    await trio.sleep(1)
+    assert registry.check("c").status is PASSING
+
+
+async def test_disabled_check_runs_once_a_file_defines_it(autojump_clock, fixture):
+    definition = replace(BASE, args=("true",), interval_s=5.0)
+    await run_for_a_while(fixture, definition)
+    fixture.scripts_enabled = False
+    fixture.local_scripts_enabled = True
+    registry = await fixture.start()
+    await trio.sleep(10)
+    assert registry.check("c").status is CheckStatus.CRITICAL
+    await registry.configure(Definitions((WEB,), (definition,)))
+    await trio.sleep(10)
+    assert registry.check("c").status is PASSING
+
+
+async def test_disabled_check_can_be_deregistered(autojump_clock, fixture):
+    await run_for_a_while(fixture, replace(BASE, args=("true",), interval_s=5.0))
+    fixture.scripts_enabled = False
+    assert await (await fixture.start()).deregister_check("c")
+    assert (await fixture.start()).checks() == {}

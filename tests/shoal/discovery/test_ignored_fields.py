@@ -1,10 +1,11 @@
-"""Every way to register a service from Python warns about an ignored field, once, at the program's own line."""
+"""Every way to register a service from Python rejects an unknown field, and warns once about one without effect."""
 
 import asyncio
 import linecache
 import socket
 import warnings
 from contextlib import contextmanager
+from functools import partial
 
 import pytest
 import trio
@@ -32,7 +33,7 @@ def recording():
 
 
 @contextmanager
-def one_warning(field="check_http"):
+def one_warning(field="method"):
     with recording() as caught:
         yield
     [warning] = caught
@@ -43,13 +44,16 @@ def one_warning(field="check_http"):
 
 def test_blocking_cluster(cluster):
     with one_warning():
-        cluster.register("web", 80, check_http=URL)
+        cluster.register("web", 80, checks=[{"ttl": "1h", "method": "GET"}])
     assert len(cluster.instances("web")) == 1
 
 
-def test_agent_rejects_an_unknown_keyword(cluster):
-    with pytest.raises(RefusedError, match="check_http"):
-        shoal.Client(cluster.http_url).register("web", 80, check_http=URL)
+@pytest.mark.parametrize("fields", [{"check_http": URL}, {"checks": [{"ttl": "1h", "check_http": URL}]}])
+def test_unknown_field_is_an_error(cluster, source, fields):
+    for register in (source.register, partial(Offer, source), partial(OfferedApp, object(), source)):
+        with pytest.raises((shoal.InvalidRequest, RefusedError), match="check_http"):
+            register("web", 80, **fields)
+    assert not cluster.instances("web")
 
 
 def test_field_of_a_check(source):
@@ -60,7 +64,7 @@ def test_field_of_a_check(source):
 def test_asyncio_cluster(config):
     async def main():
         async with aio.Cluster(config) as cluster:
-            await cluster.register("web", 80, check_http=URL)
+            await cluster.register("web", 80, checks=[{"ttl": "1h", "method": "GET"}])
 
     with one_warning():
         asyncio.run(main())
@@ -69,7 +73,7 @@ def test_asyncio_cluster(config):
 async def test_trio_node(config):
     async with shoal.open_node(config) as node:
         with one_warning():
-            await node.register("web", 80, check_http=URL)
+            await node.register("web", 80, checks=[{"ttl": "1h", "method": "GET"}])
 
 
 @pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
@@ -91,13 +95,13 @@ def test_offer(cluster, source):
 
 def test_offered_app(source):
     with one_warning():
-        OfferedApp(object(), source, "web", 80, check_http=URL)
+        OfferedApp(object(), source, "web", 80, checks=[{"tcp": "127.0.0.1:1", "interval": "1h", "method": "GET"}])
 
 
 async def test_warning_as_an_error_does_not_stop_the_node(config):
     async with shoal.open_node(config) as node:
         with warnings.catch_warnings(action="error", category=UserWarning), pytest.raises(UserWarning):
-            await node.register("web", 80, check_http=URL)
+            await node.register("web", 80, checks=[{"ttl": "1h", "method": "GET"}])
         await node.register("db", 5432)
 
 

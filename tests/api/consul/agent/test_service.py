@@ -91,7 +91,7 @@ async def test_registered_tagged_addresses_are_shown(path: str, steps: tuple[Any
         {"name": "web", "id": "w", "port": 80, "enabletagoverride": True, "check": {"ttl": "10s"}},
         {"NAME": "web", "ID": "w", "PORT": 80.0, "enable_tag_override": True, "checks": [{"TTL": 10_000_000_000}]},
         {"Name": "web", "Id": "w", "Port": 80, "EnableTagOverride": True, "Check": {"Ttl": "10s"}, "Tags": None},
-        {"Name": "web", "ID": "w", "Port": 80, "EnableTagOverride": True, "Check": {"TTL": "10s"}, "Kind": "", "a": 1},
+        {"Name": "web", "ID": "w", "Port": 80, "EnableTagOverride": True, "Check": {"TTL": "10s"}, "Kind": "", "#": 1},
         {
             "Name": "web",
             "ID": "w",
@@ -105,7 +105,7 @@ async def test_registered_tagged_addresses_are_shown(path: str, steps: tuple[Any
     ],
 )
 async def test_register_spellings(body: dict[str, object]) -> None:
-    """Keys in any case, numbers for durations, null and unknown keys: all register the same service."""
+    """Keys in any case, numbers for durations, null and comments: all register the same service."""
     view = MemoryNode()
     assert (await fetch_consul(view, "PUT", REGISTER, body)).status == 200
     wanted = Service("w", "web", (), "", 80, enable_tag_override=True)
