@@ -28,6 +28,9 @@ def join(session: Session, addresses: tuple[str, ...]) -> None:
     Each ADDRESS is a member's gossip address, as host or host:port. The default port is 7946. The command succeeds if
     at least one address responds, not counting the agent's own.
 
+    An agent that has left stays out if the command fails. To bring it back when no other member is running, give only
+    its own address.
+
     \b
     Example:
       shoal join 10.0.0.1:7946 10.0.0.2:7946

@@ -7,6 +7,7 @@ import pytest
 import trio
 import trio.testing
 
+from shoal.api.facade.cluster import ClusterOperations
 from shoal.node.cluster.attempt import Attempt
 from shoal.node.cluster.presence import JOINS_AT_ONCE_MAX
 from shoal.node.config.config import Config
@@ -62,8 +63,8 @@ def test_rejected_join_names_the_node_to_fix(reason: str, shown: str) -> None:
     assert name_peer(Address("10.0.0.4", 7946), reason).startswith(shown)
 
 
-async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node, closed_address: str) -> None:
-    for act in (lambda: node.leave(stay=True), lambda: node.join([closed_address])):
+async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node) -> None:
+    for act in (lambda: node.leave(stay=True), lambda: node.join([str(node.address)])):
         index = node.catalog.topics.index(NODES)
         with trio.fail_after(5):
             async with trio.open_nursery() as nursery:
@@ -73,12 +74,31 @@ async def test_leave_and_return_of_a_lone_node_wake_waiting_requests(node: Node,
         assert (node.local.serf_status is Status.LEFT) == node.is_leaving
 
 
-async def test_unresolvable_join_after_a_leave_does_not_resume_the_seeds(node: Node, closed_address: str) -> None:
+async def test_failed_join_after_a_leave_changes_nothing(node: Node, closed_address: str) -> None:
+    """Its own address does not make a join a success, which HTTP, RPC and Python would otherwise report."""
     await node.leave(stay=True)
-    await node.join(["empty..label:1"])  # fails without a DNS query
-    assert (node.is_leaving, node.seeds.is_paused) == (True, True)
-    await node.join([closed_address])
-    assert (node.is_leaving, node.seeds.is_paused) == (False, False)
+    unresolvable = "empty..label:1"  # fails without a DNS query
+    for addresses in ([unresolvable], [closed_address], [str(node.address), closed_address]):
+        report = await ClusterOperations(node).join(addresses, 5)
+        assert (node.is_leaving, node.seeds.is_paused, node._state.store.load_own().left) == (True, True, True)
+        assert report.answered == 0
+        assert "stays out" in report.errors[-1]
+
+
+async def test_node_that_left_returns_alone_by_joining_its_own_address(node: Node) -> None:
+    await node.leave(stay=True)
+    report = await ClusterOperations(node).join([str(node.address)], 5)
+    assert (report.joined, report.errors) == (1, ())
+    assert (node.is_leaving, node.seeds.is_paused, node._state.store.load_own().left) == (False, False, False)
+
+
+async def test_failed_join_after_a_leave_and_a_restart_seeks_nobody(tmp_path: Path, closed_address: str) -> None:
+    config = Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")
+    async with bring_up(config) as node:
+        await node.leave()
+    async with bring_up(config) as node:
+        await node.join([closed_address])
+        assert node.is_waiting
 
 
 async def test_leave_is_logged_with_its_requester(node: Node, caplog: pytest.LogCaptureFixture) -> None:
@@ -108,3 +128,16 @@ async def test_srv_records_keep_their_order(tmp_path: Path, monkeypatch: pytest.
     config = Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0", join=("srv+seeds.test",))
     async with bring_up(config) as node:  # it does not dial its seeds
         assert await _first_ports(node, "srv+seeds.test") == {1}
+
+
+async def test_dead_seed_ends_a_leave_from_the_previous_run(tmp_path: Path, closed_address: str) -> None:
+    config = Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")
+    async with bring_up(config) as node:
+        await node.leave()
+    async with bring_up(config.replace(join=[closed_address])) as node, trio.open_nursery() as nursery:
+        assert node.is_waiting
+        nursery.start_soon(node.run_seeds)
+        with trio.fail_after(10):
+            while not node.seeds.has_tried_all or node.is_waiting:
+                await trio.sleep(0.01)
+        nursery.cancel_scope.cancel()

@@ -55,7 +55,8 @@ async def test_leave_on_a_full_disk_stops_the_node(tmp_path: Path, monkeypatch: 
 def test_leave_returns_when_a_join_undoes_it() -> None:
     engine = started(ME, None, PEER.record(5))
     assert only(LeaveEnded, engine.leave(1.0)) == []
-    _, effects = engine.join(1.1, NOBODY)
+    stream, _ = engine.join(1.1, NOBODY)
+    effects = engine.handle_stream_opened(1.1, stream, PEER.id)
     assert len(only(LeaveEnded, effects)) == 1
     assert only(LeaveEnded, advance(engine, 20.0)) == []
 
@@ -68,7 +69,7 @@ async def test_seeds_do_not_bring_back_a_node_that_left(tmp_path: Path) -> None:
             await node.leave(stay=True)
             assert await node.seeds._settle(str(NOBODY), members=())
             assert node.is_leaving
-            await node.join([str(NOBODY)])
+            await node.join([str(node.address)])
         assert not node.is_leaving
 
 

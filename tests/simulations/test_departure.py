@@ -85,6 +85,7 @@ def test_join_cancels_a_pending_leave() -> None:
     ended = [nodes[0].leave_ended]
     world.network.heal()
     world.join(nodes[0], nodes[1])
+    assert world.run_until(lambda: not nodes[0].engine.standing.has_left, 0.5) is not None
     ended.append(nodes[0].leave_ended)
     assert ended == [False, True]
     assert world.run_until(lambda: all_alive(nodes), 10.0) is not None
@@ -153,6 +154,7 @@ def test_rejoin_through_a_dead_seed_falls_back_to_contacts() -> None:
     world.run(5.0)
     world.restart(nodes[2])
     world.crash(nodes[0])
+    world.perform_request(nodes[2], nodes[2].engine.rejoin(world.now))  # as a node with seeds does
     world.join(nodes[2], nodes[0])
     assert world.run_until(lambda: all_alive(nodes[1:]), 10.0) is not None
 

@@ -66,6 +66,7 @@ def test_node_that_returns_through_its_address_book_can_lose_the_last_seat(resta
         world.restart(loser)
     world.network.cut([nodes[0], winner], [nodes[1], loser])
     world.join(winner, nodes[0])
+    world.perform_request(loser, loser.engine.rejoin(world.now))
     world.join(loser, dead_seed)
     world.run(0.3)
     assert status(nodes[0], winner) is status(nodes[1], loser) is Status.ALIVE

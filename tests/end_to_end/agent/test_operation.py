@@ -71,6 +71,8 @@ def test_nobody_joins_through_a_node_that_left(three: Cluster) -> None:
     assert refused.stderr == f"shoal: {stayer.gossip} has left its cluster: join through another member\n"
     assert newcomer.shoal("join", three.seed.gossip).returncode == 0
     wait_until("n1 sees n4", lambda: three.seed.sees("n4", "alive"))
+    failed = stayer.shoal("join", stayer.gossip, "empty..label:1")
+    assert (failed.returncode, "stays out" in failed.stderr) == (1, True)
     assert stayer.shoal("join", three.seed.gossip).returncode == 0
 
 

@@ -9,6 +9,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import (
     Contact,
     Dial,
+    Effect,
     JoinEnded,
     LeaveEnded,
     OthersDropped,
@@ -196,10 +197,23 @@ def test_nobody_joins_through_a_node_that_is_leaving() -> None:
 # --- returning ----------------------------------------------------------------------------------
 
 
+def join_until_handshake(engine: Engine) -> list[Effect]:
+    stream, effects = engine.join(NOW, AWAY)
+    return effects + engine.handle_stream_opened(NOW, stream, STRANGER.id)
+
+
+def test_join_that_reaches_nobody_does_not_end_a_leave() -> None:
+    for engine in (left_node(), started_again(), started_again(stays_out=True)):
+        stream, effects = engine.join(NOW, AWAY)
+        effects += engine.handle_stream_closed(NOW, stream)
+        effects += advance(engine, NOW + 60.0)
+        assert (only(PersistPresence, effects), only(Send, effects)) == ([], [])
+
+
 def test_node_that_returns_contacts_its_former_members() -> None:
-    """A node that joins after a leave also contacts its former members: the one that it joins through may be gone."""
+    """A node that joins after a leave also contacts its former members: the one that it joins through may fail."""
     engine = left_node()
-    _, effects = engine.join(NOW, AWAY)
+    effects = join_until_handshake(engine)
     assert engine.own_member.status is Status.ALIVE
     tried = only(Send, effects + advance(engine, NOW + 5.0))
     assert {send.to for send in tried} == {PEER.id, SUBJECT.id, ACCUSER.id}
@@ -239,7 +253,7 @@ def test_start_after_a_leave_contacts_nobody() -> None:
 def test_join_after_leave_and_restart_contacts_former_members() -> None:
     """A join after such a start stores that the node is back, and contacts its former members."""
     engine = started_again()
-    _, effects = engine.join(NOW, AWAY)
+    effects = join_until_handshake(engine)
     assert only(PersistPresence, effects) == [PersistPresence(left=False)]
     assert only(Dial, effects)[0].address == AWAY
     assert {send.to for send in only(Send, advance(engine, NOW + 5.0))} == {PEER.id}
@@ -256,7 +270,7 @@ def test_newcomer_after_leave_and_restart_resumes_reconnects() -> None:
 def test_start_that_stays_out_is_left_until_it_joins() -> None:
     engine = started_again(stays_out=True)
     assert (engine.own_member.status, engine.next_deadline()) == (Status.LEFT, None)
-    engine.join(NOW, AWAY)
+    join_until_handshake(engine)
     assert not engine.own_member.record.has_left
     assert engine.context.timers.deadline(Timer.RETRY) is not None
 

@@ -258,8 +258,7 @@ def test_return_without_a_join_starts_a_probation(restarted: bool, delay_s: floa
         engine.leave(0.0)
         while (due := engine.next_deadline()) is not None and not only(LeaveEnded, engine.handle_timer(due)):
             pass
-    stream, _ = engine.join(LATE, PEER.record(FIRST).address)
-    engine.handle_stream_closed(LATE, stream)
+    engine.rejoin(LATE)
     met_at = LATE + 2 * RACE_S
     engine.context.timers.postpone(met_at + delay_s, 0.0)
     deliver_claim(engine, met_at, PEER.record(FIRST))

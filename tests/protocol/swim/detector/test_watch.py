@@ -337,7 +337,7 @@ def test_leave_closes_every_connection_and_a_rejoin_dials_again():
     stream, rejected = accept(engine, THIRD, 10.0)
     assert rejected == [stream]
 
-    engine.join(10.0, record(SUBJECT).address)
+    engine.rejoin(10.0)
     merge(engine, 10.0, record(SUBJECT))
     assert set(dials(advance(engine, 10.5))) == {SUBJECT.id}
 

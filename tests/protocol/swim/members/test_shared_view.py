@@ -159,7 +159,7 @@ def test_shared_view_of_a_node_that_stays_out_waits_for_its_join() -> None:
     engine.start(0.0, stays_out=True)
     assert engine.next_deadline() is None
     assert len(engine.membership) == 1
-    engine.join(1.0, profile_of(PEER).address)
+    engine.rejoin(1.0)
     assert engine.context.timers.deadline(Timer.RETRY) is not None
 
 
