@@ -138,9 +138,8 @@ def check_needs_tls_and_a_token(hosts, client, location):
     assert status == 200
     assert len(content) > len("[]\n")
 
-    # As in Consul, an anonymous list is empty rather than rejected.
-    status, body = get("https")
-    assert status in (401, 403) or (status, body.strip()) == (200, "[]")
+    status, _ = get("https")
+    assert status in (401, 403)
     for options in ((), authorized):
         status, _ = get("http", *options)
         assert status in (0, 400)  # curl reports 0 if there is no response
