@@ -1,0 +1,85 @@
+"""The direct messages and user events that a stopping agent saved are still delivered. See `write_backlog`."""
+
+import signal
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from shoal.benchmarks.release import releases_since
+from shoal.client import Client
+from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
+from tests.compatibility import archives
+from tests.compatibility.write_backlog import HANDLER
+from tests.support.polling import wait_until
+from tests.support.programs import run
+
+pytestmark = pytest.mark.end_to_end
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture(scope="module")
+def current(tmp_path_factory):
+    """Return a directory with the archive `current-backlog`, which this checkout has written."""
+    directory = tmp_path_factory.mktemp("backlog")
+    writer = (sys.executable, "-m", "tests.compatibility.write_backlog")
+    run(*writer, ROOT, directory / "current-backlog.tar.xz", cwd=ROOT, check=True)
+    return directory
+
+
+@pytest.fixture
+def agent(tmp_path):
+    (config := tmp_path / "handlers.toml").write_text(HANDLER.format(script=f"cat >> {tmp_path}/out"))
+    (tmp_path / "out").touch()
+    return AgentProcess("n1", tmp_path, ("--profile", "local", "--acl", "--config", str(config)))
+
+
+@pytest.fixture
+def expected(request, monkeypatch, agent, tmp_path, release):
+    if release == "current":
+        monkeypatch.setattr(archives, "RELEASED", request.getfixturevalue("current"))
+    return archives.unpack(f"{release}-backlog", "data directory", agent, tmp_path)
+
+
+@contextmanager
+def running(agent, command):
+    agent.command = command
+    try:
+        agent.start()
+        yield
+    finally:
+        agent.kill()
+
+
+def wait_for_events(directory, expected):
+    wait_until("the script has run", lambda: (directory / "out").read_text().split() == expected["events"])
+
+
+def check_messages(agent, expected):
+    client = Client(agent.listening["http"], agent.token)
+    client.send("n1", b"last")
+    with client.messages() as messages:
+        for sender_id, text in [*expected["messages"], [agent.id, "last"]]:
+            message = next(messages)
+            assert (message["sender_id"], message["payload"].decode()) == (sender_id, text)
+
+
+@pytest.mark.parametrize("release", [*releases_since("0.11.0")[1:], pytest.param("current", marks=pytest.mark.long)])
+def test_backlogs_are_delivered(tmp_path, agent, expected):
+    with running(agent, COMMAND):
+        wait_for_events(tmp_path, expected)
+        check_messages(agent, expected)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", ["current"])
+def test_rollback_runs_the_events_and_keeps_the_messages(tmp_path, agent, expected, released):
+    with running(agent, released):
+        wait_for_events(tmp_path, expected)
+        agent.send_signal(signal.SIGTERM)
+        assert agent.wait_end() == 0
+    with running(agent, COMMAND):
+        check_messages(agent, expected)
+    wait_for_events(tmp_path, expected)

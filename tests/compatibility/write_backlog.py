@@ -1,0 +1,58 @@
+"""Have a checkout save its backlogs: `python -m tests.compatibility.write_backlog CHECKOUT FILE`.
+
+FILE is a .tar.xz with:
+
+    n1/            the data directory of an agent that stopped cleanly, with unread direct messages, and with user
+                   events that its script had not started
+    expected.json  the messages and the payloads of those events, oldest first
+
+The checkout must be later than 0.11.0.
+"""
+
+import json
+import os
+import signal
+import sys
+import tarfile
+from pathlib import Path
+
+from tests.compatibility.record import running, using, wait_until
+from tests.compatibility.write_data import call
+
+HANDLER = """
+[[handler]]
+name = "deploys"
+events = ["user"]
+script = "{script}"
+"""
+BLOCKED = "touch started; for i in $(seq 600); do kill -0 $PPID || break; sleep 0.1; done"
+"""Runs until its agent has exited."""
+MESSAGES = ("rebuild shard 7", "", "équipe")
+EVENTS = ("v1", "v2")
+
+
+def main() -> None:
+    """Write the archive."""
+    checkout, file = (Path(argument).resolve() for argument in sys.argv[1:])
+    with using(checkout):
+        Path("handlers.toml").write_text(HANDLER.format(script=BLOCKED))
+        with running("n1", "--acl --config handlers.toml") as agent:
+            for text in ("running", *EVENTS):
+                call(agent, "POST", "/v1/cluster/user-events", {"name": "deploy", "text": text})
+            for text in MESSAGES:
+                call(agent, "POST", "/v1/cluster/messages", {"to": "n1", "text": text})
+            wait_until("the script starts", Path("started").exists)
+            os.kill(agent.pid, signal.SIGTERM)
+            os.waitpid(agent.pid, 0)
+        for name in ("inbox.json", "handler-backlog.json"):
+            if not Path("n1", name).exists():
+                raise RuntimeError(f"n1 has saved no {name}")
+        messages = [[agent.listening["id"], text] for text in MESSAGES]
+        Path("expected.json").write_text(json.dumps({"messages": messages, "events": EVENTS}, indent=2))
+        with tarfile.open(file, "w:xz") as archive:
+            for name in ("n1", "expected.json"):
+                archive.add(name)
+
+
+if __name__ == "__main__":
+    main()
