@@ -85,7 +85,8 @@ def compile_tests(directory: Path) -> dict[str, Path]:
     for package, program in programs.items():
         if not program.exists():
             overlay = lay_overlay(directory)
-            command = ["go", "test", "-c", "-overlay", str(overlay), "-o", str(program), f"./{package}"]
+            # Later releases of Go have vet checks that these sources fail.
+            command = ["go", "test", "-c", "-vet=off", "-overlay", str(overlay), "-o", str(program), f"./{package}"]
             subprocess.run(command, cwd=SOURCES, env=environ, timeout=COMPILE_TIMEOUT_S, check=True)
     return programs
 

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 def test_warnings_are_logged_once_at_start_and_at_reload(tmp_path):
     (directory := tmp_path / "conf.d").mkdir()
-    (directory / "a.hcl").write_text('bootstrap_expect = 3\nservice { name = "/a\\n?b", owner = "me" }')
+    (directory / "a.hcl").write_text('bootstrap_expect = 3\nservice { name = "/a\\n?b", _owner = "me" }')
     with running_cluster(tmp_path, 1) as cluster:
         agent = cluster.other("n2", "--config-dir", str(directory))
         agent.start()

@@ -149,9 +149,17 @@ def test_check_applies_the_service_quota(run: Run, directory: Path) -> None:
 
 
 def test_check_prints_warnings_and_succeeds(run: Run, directory: Path) -> None:
-    (directory / "40-consul.hcl").write_text('bootstrap_expect = 3\nservice { name = "cache", owner = "me" }')
+    (directory / "40-consul.hcl").write_text('bootstrap_expect = 3\nservice { name = "cache", _owner = "me" }')
     result = run("config", "check", "--config-dir", str(directory))
     assert (result.exit_code, result.stderr.count("bootstrap_expect"), result.stderr.count("owner")) == (0, 1, 1)
+
+
+def test_check_reports_an_unknown_key(run: Run, directory: Path) -> None:
+    (directory / "40-consul.hcl").write_text('service { name = "cache", health_check { ttl = "1m" } }')
+    result = run("config", "check", "--config-dir", str(directory))
+    assert result.exit_code == 2
+    assert "40-consul.hcl" in result.stderr
+    assert 'unknown field "health_check"' in result.stderr
 
 
 def test_check_has_no_side_effects(run: Run, starts: list[Config], directory: Path, tmp_path: Path) -> None:
