@@ -18,14 +18,12 @@ def test_no_hook_can_be_omitted(name):
         RegistryHooks(**given)
 
 
-async def test_hooks_that_are_assigned_later_take_effect(tmp_path):
-    defined = []
+async def test_hook_that_is_assigned_later_takes_effect(tmp_path):
     with Store.open(tmp_path) as store:
         registry = await open_services(Config(data_dir=tmp_path), store)
-        registry.on_check_defined = lambda check: defined.append(check.id)
         registry.permits = lambda edit, _service_ids: "ignored" not in edit.checks
 
         await registry.register_check(ttl("ignored"))
         await registry.register_check(ttl("kept"))
 
-    assert defined == list(registry.checks()) == ["kept"]
+    assert list(registry.checks()) == ["kept"]
