@@ -134,6 +134,12 @@ def test_json_loads_in_all_of_its_shapes(tmp_path, text, counts):
     assert (len(defined.services), len(defined.checks), defined.warnings) == (*counts, ())
 
 
+def test_hcl_file_with_only_a_misplaced_check_is_not_skipped(tmp_path):
+    (tmp_path / "a.hcl").write_text('health_check { service_id = "web" ttl = "1m" }')
+    with pytest.raises(ConfigError, match="health_check"):
+        load_config({"config_dir": (str(tmp_path),)}, {"HOME": "/h"})
+
+
 def test_agent_settings_get_one_warning(tmp_path):
     (tmp_path / "a.json").write_text(json.dumps({"server": True, "encrypt": "s3cret", "service": WEB}))
     (tmp_path / "b.hcl").write_text('datacenter = "dc9"\nports { grpc = 8502 }')
