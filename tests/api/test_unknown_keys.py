@@ -62,7 +62,7 @@ async def test_native_route_rejects_an_unknown_key_of_a_check():
     assert (response.status, b"url" in response.body, node.services.services()) == (400, True, {})
 
 
-@pytest.mark.parametrize("key", ["SeviceID", "Service"])
+@pytest.mark.parametrize("key", ["SeviceID", "Service", "ServiceName", "Name"])
 async def test_unknown_key_does_not_deregister_the_whole_node(key):
     node = MemoryNode()
     await put(node, CATALOG, NODE | {"Service": DB})

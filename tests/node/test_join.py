@@ -101,6 +101,15 @@ async def test_failed_join_after_a_leave_and_a_restart_seeks_nobody(tmp_path: Pa
         assert node.is_waiting
 
 
+async def test_node_that_left_and_restarted_returns_by_joining_its_own_address(tmp_path: Path) -> None:
+    config = Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0")
+    async with bring_up(config) as node:
+        await node.leave()
+    async with bring_up(config) as node:
+        report = await ClusterOperations(node).join([str(node.address)], 5)
+        assert (report.joined, report.errors, node.is_waiting) == (1, (), False)
+
+
 async def test_leave_is_logged_with_its_requester(node: Node, caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level("INFO", logger="shoal"):
         await node.leave(stay=True, why="asked by HTTP with the token 5f0c2d1e9ab34478 from 10.0.0.9")
