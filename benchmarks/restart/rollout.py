@@ -26,7 +26,7 @@ from shoal.benchmarks.restart.clients import (
     open_resolver,
     read_health,
 )
-from shoal.node.services.inventory import SERVICES_MAX
+from shoal.protocol.catalog.bounds import SERVICES_MAX
 from shoal.simulations.processes.agent_process import AgentProcess, ExpectationFailed, wait_until
 from shoal.simulations.processes.cluster import Cluster, measured_cluster
 

@@ -13,9 +13,9 @@ from shoal.node.config.config import BY_KEY
 from shoal.node.config.handler_spec import parse_spec
 from shoal.node.config.parse import ConfigError, has_shape, parse_duration, read_value
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT, Kind, show_value
-from shoal.node.config.suggestion import suggest
 from shoal.node.config.text import quote_value
 from shoal.node.config.translation import Translation, complete_address, is_seed_source
+from shoal.node.runtime.suggestion import suggest
 from shoal.protocol.address import is_loopback, split_host_port
 from shoal.protocol.catalog.fields import kind_of, replace_surrogates
 

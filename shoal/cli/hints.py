@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import click
 
-from shoal.node.config.suggestion import find_near, find_typo, suggest
+from shoal.node.runtime.suggestion import find_near, find_typo, suggest
 
 _NO_LOGIN = "Shoal has no auth methods, so use `shoal token`"
 _NO_MESH = "Shoal has no service mesh"

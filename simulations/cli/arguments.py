@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from shoal.node.config.suggestion import describe_unknown
+from shoal.node.runtime.suggestion import describe_unknown
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.plan import Plan, decode_plan
 from shoal.simulations.scenario import Scenario

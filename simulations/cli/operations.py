@@ -8,7 +8,7 @@ import click
 from rich.progress import MofNCompleteColumn
 
 from shoal.cli.output import print_text
-from shoal.node.config.suggestion import describe_unknown
+from shoal.node.runtime.suggestion import describe_unknown
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.campaign import open_pool, stream_results
 from shoal.simulations.cli.arguments import parse_seeds

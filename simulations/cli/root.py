@@ -72,7 +72,7 @@ class SimulationCommands(LazyGroup):
     table = COMMANDS
 
     def refuse(self, ctx: click.Context, name: str) -> None:
-        from shoal.node.config.suggestion import describe_unknown
+        from shoal.node.runtime.suggestion import describe_unknown
 
         raise Mistake(describe_unknown("command", name, COMMANDS))
 

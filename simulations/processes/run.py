@@ -9,7 +9,7 @@ from typing import Any
 
 from shoal.client.error import ClientError
 from shoal.node.config.parse import GRACE_MAX_S
-from shoal.node.config.suggestion import describe_unknown
+from shoal.node.runtime.suggestion import describe_unknown
 from shoal.simulations.processes import (
     connection_resets,
     disk,

@@ -5,7 +5,7 @@ from random import Random
 
 from shoal.embedding.engine_thread import SUFFIX_SIZE
 from shoal.node.arguments import invalid
-from shoal.node.config.suggestion import describe_unknown
+from shoal.node.runtime.suggestion import describe_unknown
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.operations.machine import Machine
 from shoal.simulations.report.wording import natural

@@ -13,7 +13,7 @@ import trio
 
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, Given
-from shoal.node.config.suggestion import describe_unknown
+from shoal.node.runtime.suggestion import describe_unknown
 from shoal.protocol.error import InvalidRequest, first_error
 from shoal.simulations import operations
 from shoal.simulations.operations.formation import form

@@ -11,7 +11,7 @@ from shoal.embedding import aio
 from shoal.embedding.process_exit import LEAVE_LONGEST_S
 from shoal.embedding.trio_node import Node
 from shoal.node.arguments import as_text, invalid
-from shoal.node.config.suggestion import describe_unknown
+from shoal.node.runtime.suggestion import describe_unknown
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations import operations
 from shoal.simulations.operations.front_ends import DnsReply

@@ -15,9 +15,9 @@ from shoal.node.config.consul.files import ConsulConfig
 from shoal.node.config.consul.keys import NO_COUNTERPART, TOP_LEVEL
 from shoal.node.config.consul.services import translate_definitions
 from shoal.node.config.consul.sockaddr import expand, find_interface
-from shoal.node.config.suggestion import suggest
 from shoal.node.config.text import quote_value
 from shoal.node.config.translation import Translation, complete_address, is_seed_source
+from shoal.node.runtime.suggestion import suggest
 from shoal.protocol.address import PORT_MAX
 
 GOSSIP_PORT = 8301

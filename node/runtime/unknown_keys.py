@@ -7,7 +7,7 @@ would keep passing after it has died. An unknown key is therefore an error, unle
 from collections.abc import Iterable
 from string import punctuation
 
-from shoal.node.config.suggestion import WORD_LENGTH_MAX, find_typo, suggest
+from shoal.node.runtime.suggestion import WORD_LENGTH_MAX, find_typo, suggest
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
