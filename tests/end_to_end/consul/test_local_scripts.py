@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from shoal.node.services.restore import SCRIPTS_DISABLED
 from shoal.simulations.processes.agent_process import AgentProcess, run_shoal
 from tests.support.consul_cluster import CONSUL, consul
 from tests.support.polling import wait_until
@@ -72,7 +73,7 @@ def test_no_route_registers_or_changes_a_program(agent, file):
     wait_until("only the file's program has run", lambda: outputs(agent) == {"disk": "disk"})
 
 
-def test_programs_that_clients_registered_earlier_are_dropped(agent, file):
+def test_programs_that_clients_registered_earlier_do_not_run(agent, file):
     file.write_text(script_check("kept") + script_check("replaced"))
     agent.start("--enable-script-checks", "--enable-local-script-checks")
     for name in ("replaced", "added"):
@@ -83,5 +84,6 @@ def test_programs_that_clients_registered_earlier_are_dropped(agent, file):
     agent.kill()
     agent.start("--enable-local-script-checks")
     assert "from a client" not in outputs(agent).values()
-    wait_until("the files' programs have run", lambda: outputs(agent) == {"kept": "kept", "replaced": "replaced"})
-    assert "check 'added' could not be restored" in agent.messages()
+    expected = {"kept": "kept", "replaced": "replaced", "added": SCRIPTS_DISABLED}
+    wait_until("the files' programs have run", lambda: outputs(agent) == expected)
+    assert "check 'added' is critical" in agent.messages()
