@@ -27,6 +27,7 @@ CANNOT_PASS = {
     "test_agent_force_leave_prune": "force-leave of an unknown node is 200 here, as in Consul 0.7",
     "test_agent_leave": "what ends an agent takes an admin's token here, without access control lists too",
     "test_catalog_gateway_services": "a gateway is of the service mesh",
+    "test_catalog_service_peer_unknown": "a request that names a peer is rejected, because there is no peering",
     "test_agent_token_set": "an agent here asks nobody, so it has no tokens of its own to be set",
 }
 """By test, why it cannot pass."""
