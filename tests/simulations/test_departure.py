@@ -68,12 +68,46 @@ def test_unacknowledged_leave_ends_within_5_s() -> None:
     assert nodes[0].leave_ended
 
 
-def test_simultaneous_leaves_all_complete() -> None:
-    """A node does not wait for a member that is also leaving."""
-    world, nodes = local_cluster(5)
+def leave_together(world: World, nodes: list[Node], apart_s: float) -> None:
+    """Have nodes leave one after the other, without waiting for any leave to end."""
     for node in nodes:
         world.perform_request(node, node.engine.leave(world.now))
-    assert world.run_until(lambda: all(node.leave_ended for node in nodes), 5.1) is not None
+        if apart_s:
+            world.run(apart_s)
+
+
+def exit_when_left(world: World, running: list[Node], duration_s: float) -> None:
+    """Run for a while. Each node exits, and is removed from `running`, as soon as its leave has ended."""
+    ends_at = world.now + duration_s
+    while world.run_until(lambda: any(node.leave_ended for node in running), ends_at - world.now) is not None:
+        for node in [one for one in running if one.leave_ended]:
+            world.crash(node)
+            running.remove(node)
+
+
+@pytest.mark.parametrize("apart_s", [0.0, 0.0002, 0.02])
+@pytest.mark.parametrize("size", [2, 5, 12])
+def test_members_that_all_leave_together_do_not_wait_for_each_other(size: int, apart_s: float) -> None:
+    world, nodes = local_cluster(size)
+    leave_together(world, nodes, apart_s)
+    exit_when_left(world, nodes, 0.1)
+    assert nodes == []
+
+
+@pytest.mark.parametrize("apart_s", [0.0, 0.0002, 0.02, 0.15])
+@pytest.mark.parametrize("size", [3, 5, 12])
+def test_only_survivor_learns_of_every_leave_although_it_misses_2_s(size: int, apart_s: float) -> None:
+    world, (survivor, *leavers) = local_cluster(size)
+    world.network.cut([survivor], leavers)
+    running = list(leavers)
+    leave_together(world, leavers, apart_s)
+    exit_when_left(world, running, 2.0 - apart_s * len(leavers))
+    world.network.heal()
+    exit_when_left(world, running, 5.0)
+    assert running == []
+    world.run(60.0)
+    assert [status(survivor, node) for node in leavers] == [Status.LEFT] * len(leavers)
+    assert changes(survivor, ChangeKind.FAILED) == []
 
 
 def test_join_cancels_a_pending_leave() -> None:

@@ -87,10 +87,13 @@ def test_joint_announcement_of_a_stop_prompts_no_lasting_traffic(transport):
     assert watch.finish() == []
 
 
-def test_joint_leave_does_not_wait_long_for_a_host_that_is_down():
-    world, nodes = local_cluster(8)
-    world.crash(nodes[0], host=True)
-    for node in nodes[1:]:
+@pytest.mark.parametrize(("staying", "is_host_down", "limit_s"), [(0, False, 1.0), (1, True, 1.0), (0, True, 5.01)])
+def test_joint_leave_waits_for_a_silent_host_only_if_no_other_member_stays(staying, is_host_down, limit_s):
+    """A host that is down looks like one that misses some packets, and that nobody else would tell of the leaves."""
+    world, (dead, *others) = local_cluster(8)
+    world.crash(dead, host=is_host_down)
+    leavers = others[staying:]
+    for node in leavers:
         world.leave(node)
-    world.run(1.0)
-    assert all(node.leave_ended for node in nodes[1:])
+    world.run(limit_s)
+    assert all(node.leave_ended for node in leavers)
