@@ -28,7 +28,8 @@ SOURCES = {
 
 @pytest.mark.parametrize(("method", "path", "status", "why"), ROWS, ids=lambda value: value[:40])
 async def test_documented_difference_is_accurate(method: str, path: str, status: str, why: str) -> None:
-    body = {"Name": "web", "Node": "n2", "Address": "a", "Locality": {"Region": "r"}}
+    subject = {"Node": "n2"} if "/catalog/" in path else {"Name": "web"}
+    body = subject | {"Address": "a", "Locality": {"Region": "r"}}
     target = path.replace(":7946", ":4648")  # where a member answers
     answer = await fetch_consul(MemoryNode(), method, target, body if path.endswith("register") else None)
     assert answer.status == int(status)
