@@ -173,7 +173,7 @@ class Revoker:
         if self.operator_key is not None:
             raise OperatorKeyRequired(
                 "revocations and reinstatements in this cluster must be signed with the operator key: "
-                "use `shoal peers revoke` or `shoal peers reinstate` with --operator-key FILE"
+                "use `shoal peers delete`, `shoal peers revoke` or `shoal peers reinstate` with --operator-key FILE"
             )
 
     async def _set_revoked(self, id: MemberId, *, revoked: bool) -> Revocation:
