@@ -52,7 +52,7 @@ def test_seats_reports_more_excess_members_than_a_race_allows(monkeypatch: pytes
 
 @pytest.mark.slow
 def test_seats_reports_reuse_of_a_failed_members_seat(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Membership, "seats_taken", property(lambda self: self.live_count))
+    monkeypatch.setattr(Membership, "listed_seats", property(lambda self: self.live_count))
     harness = full()
     harness.crash(harness.nodes[3])
     send_newcomers(harness, 1)

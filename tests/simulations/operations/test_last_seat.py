@@ -104,3 +104,62 @@ def test_newcomer_keeps_the_seat_of_an_evicted_member_that_rejects_its_join(tmp_
         assert "n4" in _live(n1)
 
     _simulate(tmp_path, script)
+
+
+async def _cold_start_without_n3(cluster, wait_s):
+    await trio.sleep(10)
+    for machine in cluster.running:
+        await machine.crash()
+    for name in ("n1", "n2"):
+        await cluster[name].start()
+    await trio.sleep(wait_s)
+
+
+async def _seats_taken(machine):
+    return (await machine.http("/v1/cluster/license")).json()["license"]["seats_taken"]
+
+
+@pytest.mark.parametrize("wait_s", [1, 40])
+def test_member_that_is_still_down_after_a_cold_start_keeps_its_seat(tmp_path, wait_s):
+    async def script(cluster):
+        n1, _, n3 = cluster.machines
+        await _cold_start_without_n3(cluster, wait_s)
+        n4 = await cluster.add([])
+        await n4.node.join([n1.address])
+        await trio.sleep(2)
+        assert (_live(n1), await _seats_taken(n1)) == (["n1", "n2"], SEATS)
+        await n3.start()
+        await cluster.until(lambda: _live(n1) == _live(n3) == ["n1", "n2", "n3"])
+
+    _simulate(tmp_path, script)
+
+
+@pytest.mark.parametrize("how", ["force-leave", "same name"])
+def test_seat_of_a_member_that_is_still_down_can_be_given_away(tmp_path, how):
+    async def script(cluster):
+        n1, n2, _ = cluster.machines
+        await _cold_start_without_n3(cluster, 3)
+        if how == "force-leave":
+            await n1.force_leave("n3")
+        await cluster.add([n1], name="n3" if how == "same name" else "n4")
+        await cluster.converge(10)
+        assert [await _seats_taken(n1), await _seats_taken(n2)] == [SEATS, SEATS]
+
+    _simulate(tmp_path, script)
+
+
+def test_host_that_remembers_a_removed_member_accepts_the_new_holder_of_its_seat(tmp_path):
+    async def script(cluster):
+        n1, n2, n3 = cluster.machines
+        await trio.sleep(10)
+        await n2.stop()
+        await n3.crash()
+        await cluster.until(lambda: n1.statuses()["n3"] == "failed")
+        await n1.force_leave("n3", prune=True)
+        await cluster.add([n1])
+        await trio.sleep(SETTLED_S)
+        await n2.start()
+        await cluster.converge(10)
+        assert await _seats_taken(n2) == SEATS
+
+    _simulate(tmp_path, script)
