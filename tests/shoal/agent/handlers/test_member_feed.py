@@ -37,7 +37,16 @@ async def test_reaped_member_keeps_its_tags_and_a_flap_is_silent(autojump_clock)
     assert [kind for kind, _ in await read(feed)] == ["member-suspect"] * 2
     node.set_status(3, Status.ALIVE)
     node.reap(2)
-    assert await read(feed) == [("member-reap", [("n2", {"rack": "r2"})])]
+    assert await read(feed) == [(kind, [("n2", {"rack": "r2"})]) for kind in ("member-failed", "member-reap")]
+
+
+async def test_departure_has_the_address_that_got_the_join(autojump_clock):
+    node = MemoryNode()
+    feed = MemberFeed(node)
+    node.change_member(2, address=member_address(9))
+    node.set_status(2, Status.LEFT)
+    [event] = feed.poll(flush=True)
+    assert (event.kind, event.members[0].address) == ("member-leave", member_address(2))
 
 
 async def test_steady_changes_are_released_after_three_seconds(autojump_clock):
