@@ -29,6 +29,14 @@ class Listed(NamedTuple):
     incarnation: int
 
 
+class Heard(NamedTuple):
+    """One line of a handler script's input, and the kind of its event."""
+
+    kind: str
+    name: str
+    host: str
+
+
 class Instance(NamedTuple):
     """One version of an instance."""
 
@@ -113,6 +121,10 @@ class View:
     """By the path of the list, if the history has load balancers."""
     alias: AliasLookup | None = None
     """Set if the history registers the instance of `aliases`."""
+    heard: tuple[Heard, ...] | None = field(default=None, compare=False)
+    """The member events that a script got since the last view, or None if the site runs no scripts."""
+    heard_at_exit: tuple[Heard, ...] = field(default=(), compare=False)
+    """In the first view of a process, those that it got from the previous process after the last view of that."""
 
     @property
     def live(self) -> set[str]:
