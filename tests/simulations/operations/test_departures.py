@@ -139,3 +139,16 @@ async def test_old_id_of_a_rebuilt_host_does_not_remove_its_successor(cluster, c
         events += heard(feed)
     assert events[-1] == (JOIN, n3.address)
     assert not coalesce or events[0] == (LEAVE, n3.address)
+
+
+@simulated(nodes=3)
+async def test_history_has_the_leave_of_a_member_that_was_removed_while_this_node_was_out(cluster):
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    await n1.leave()
+    await prune(n2, n3)
+    await trio.sleep(30)
+    await n1.start([n2])
+    await trio.sleep(90)
+    entries = await n1.journal("kind=member&name=n3")
+    assert [(one["event"], one.get("previous")) for one in entries[:2]] == [(REAP, "left"), (LEAVE, "alive")]
