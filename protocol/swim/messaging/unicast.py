@@ -15,7 +15,7 @@ from shoal.protocol.swim.messaging.transfer_sender import Done, Transfer, Transf
 from shoal.protocol.swim.messaging.tunnels import Tunnels
 from shoal.protocol.swim.own_record import OwnRecord
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.values.delivery import AdmitMessage, DeliveryError, MessageEnded, MessageReceived
+from shoal.protocol.swim.values.delivery import DeliveryError, InboxSpace, MessageEnded, MessageReceived
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.field import U32_MAX, as_request
 from shoal.protocol.wire.transfer import (
@@ -36,10 +36,10 @@ class Unicast:
     """Sends and receives direct messages and queries. `Engine` documents the inputs."""
 
     def __init__(
-        self, context: Context, gossip: Gossiper, tunnels: Tunnels, local: OwnRecord, admit: AdmitMessage
+        self, context: Context, gossip: Gossiper, tunnels: Tunnels, local: OwnRecord, inbox_space: InboxSpace
     ) -> None:
         self._context = context
-        self._admit = admit
+        self._inbox_space = inbox_space
         self._counters = context.counters.unicast
         self.sender = TransferSender(context, gossip, tunnels, local)
         self.receiver = TransferReceiver(context, gossip, tunnels, local, self._deliver)
@@ -119,7 +119,11 @@ class Unicast:
         return None
 
     def _receive_message(self, sender: MemberId, payload: bytes) -> DeliveryError | None:
-        error = DeliveryError.MALFORMED if len(payload) > MESSAGE_PAYLOAD_MAX else self._admit(sender, len(payload))
+        error = None
+        if len(payload) > MESSAGE_PAYLOAD_MAX:
+            error = DeliveryError.MALFORMED
+        elif len(payload) > self._inbox_space.size:
+            error = DeliveryError.RECEIVER_FULL
         if error is None:
             self._counters.messages_received += 1
             self._context.emit(MessageReceived(sender, payload))

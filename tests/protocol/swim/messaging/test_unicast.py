@@ -161,14 +161,13 @@ def test_message_to_oneself():
     assert (link.received(A), link.outcomes()) == ([LARGEST], [None])
 
 
-@pytest.mark.parametrize("error", [DeliveryError.NO_READER, DeliveryError.RECEIVER_FULL])
-def test_rejection_reaches_the_sender_and_blocks_nothing(error):
+def test_rejection_reaches_the_sender_and_blocks_nothing():
     link = Link(loss=0.3)
-    link.engines[B].admit_message = lambda sender, size: error if size == 2 else None
-    for payload in (b"1", b"22", b"333"):
+    link.engines[B].inbox_space.size = 2
+    for payload in (b"1", b"333", b"22"):
         link.send(payload)
     link.run(10)
-    assert (link.received(), link.outcomes()) == ([b"1", b"333"], [None, error, None])
+    assert (link.received(), link.outcomes()) == ([b"1", b"22"], [None, DeliveryError.RECEIVER_FULL, None])
 
 
 def test_timed_out_message_does_not_block_later_ones():
