@@ -20,6 +20,12 @@ def heard(feed, name="n3"):
     return [(event.kind, one.address.host) for event in events for one in event.members if one.name == name]
 
 
+def heard_of_address(feed, address):
+    """Return the joins and departures at an address, under any name."""
+    events = [event for event in feed.poll(flush=True) if event.kind in (JOIN, LEAVE, FAILED)]
+    return [event.kind for event in events for one in event.members if one.address.host == address]
+
+
 def id_of(machine):
     return format_ulid(machine.node.local.id)
 
@@ -136,9 +142,43 @@ async def test_old_id_of_a_rebuilt_host_does_not_remove_its_successor(cluster, c
     events = []
     for _ in range(120):
         await trio.sleep(0.5)
+        events += heard_of_address(feed, n3.address)
+    assert events == [LEAVE, JOIN]
+
+
+@READERS
+@simulated(nodes=3)
+async def test_host_that_is_rebuilt_before_its_verdict_stays_listed(cluster, coalesce):
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    feed = MemberFeed(n1.node.facade, coalesce=coalesce)
+    await n3.lose()
+    n3.wipe()
+    await n3.start([n2])
+    events = []
+    for _ in range(120):
+        await trio.sleep(0.5)
+        events += heard_of_address(feed, n3.address)
+    assert events in ([LEAVE, JOIN], [FAILED, JOIN])
+
+
+@READERS
+@simulated(nodes=3, reap_after="2m")
+async def test_member_that_never_returns_is_reaped_without_a_leave(cluster, coalesce):
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    for machine in (n1, n2, n3):
+        await machine.lose()
+    await n2.start()
+    await n1.start()
+    feed = MemberFeed(n1.node.facade, coalesce=coalesce, from_start=True)
+    events = []
+    for _ in range(200):
+        await trio.sleep(1)
         events += heard(feed)
-    assert events[-1] == (JOIN, n3.address)
-    assert not coalesce or events[0] == (LEAVE, n3.address)
+    assert events == [(FAILED, n3.address), (REAP, n3.address)]
+    recorded = [one["event"] for one in await n1.journal("kind=member&name=n3")]
+    assert recorded[:2] == [REAP, FAILED]
 
 
 @simulated(nodes=3)

@@ -91,3 +91,15 @@ async def test_replacement_is_one_departure_and_then_one_join(autojump_clock, st
         elif event.kind in ("member-leave", "member-failed", "member-reap"):
             servers = [server for server in servers if server[0] not in {one.name for one in event.members}]
     assert servers == [("n2", member_id(4))]
+
+
+@pytest.mark.parametrize(("failing", "surviving"), [(2, 4), (4, 2)])
+async def test_namesake_at_the_same_address_is_listed_while_either_is_alive(autojump_clock, failing, surviving):
+    node = MemoryNode()
+    feed = MemberFeed(node, coalesce=False)
+    node.add_member(4, name="n2", address=member_address(2))
+    events = feed.poll()
+    node.set_status(failing, Status.FAILED)
+    events += feed.poll()
+    *_, last = (event for event in events if event.kind in ("member-join", "member-leave", "member-failed"))
+    assert (last.kind, last.members[0].id) == ("member-join", member_id(surviving))
