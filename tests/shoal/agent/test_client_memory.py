@@ -68,6 +68,7 @@ async def running(tmp_path, server="h11", connections_max=200):
     node = MemoryNode()
     node.client_memory = ClientMemory(Shares(MIB, 2 * MIB), Shares(3 * MIB, 2 * MIB))
     config = replace(node.config, http=LOCAL, consul_http=LOCAL, acl=True, http_server=server, rpc_auth_file=secret)
+    config = replace(config, loopback_reads=True)  # so that a client can watch without a token
     async with trio.open_nursery() as nursery, AsyncExitStack() as clients:
         listening = await start_http(nursery, node, config, trio.Event(), connections_max)
         with trio.fail_after(120):
