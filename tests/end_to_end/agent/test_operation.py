@@ -109,12 +109,8 @@ def test_start_without_join_after_a_leave_is_alone(three: Cluster) -> None:
         200,
         ["this node has been alone since it left: run `shoal join ADDRESS` to rejoin its former peers"],
     )
-    own = leaver.shoal("join", leaver.gossip)
-    assert (own.returncode, own.stderr) == (
-        1,
-        f"shoal: {leaver.gossip} is this node itself, and no other node was joined\n",
-    )
-    assert leaver.shoal("join", three.seed.gossip).returncode == 0
+    own = leaver.shoal("join", leaver.gossip)  # the manual's way back, after which it seeks its former peers
+    assert (own.returncode, own.stderr) == (0, "")
     three.wait_all_alive()
 
 
