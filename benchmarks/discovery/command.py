@@ -103,7 +103,8 @@ PROPAGATION_ROWS = (
     ("steady", "One among ten a second (median)", "s"),
     ("steady worst", "One among ten a second (worst)", "s"),
     ("steady cpu", "CPU per node and status change, at ten a second", "ms"),
-    ("burst", "A check fails on every host", "s"),
+    ("burst", "A check fails on every host (median)", "s"),
+    ("burst worst", "A check fails on every host (worst)", "s"),
     ("rack", "A rack returns", "s"),
     ("deploy", "A deploy that is spread over 10 s", "s"),
     ("deploy window", "Deploy: the period over which its costs are counted", "s"),
@@ -179,7 +180,7 @@ def command(
     agents = agents or (TINY_SIZES if is_tiny else SIZES).agent_count
     plan = Plan(rows or tuple(WORKLOADS), loss)
     if is_tiny:
-        plan = replace(plan, lone_count=2, steady_s=1, deploy_s=1)
+        plan = replace(plan, lone_count=2, burst_count=2, steady_s=1, deploy_s=1)
     needs_consul = ("changes" in parts and not is_alone) or (parts & WITH_CONSUL and "consul" in products)
     _check_networks(parts)
     failures: list[str] = []

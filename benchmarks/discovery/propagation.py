@@ -37,6 +37,7 @@ class Plan:
     workloads: Collection[str]
     loss_percent: int = 0
     lone_count: int = 9
+    burst_count: int = 12
     steady_s: int = 10
     deploy_s: float = 10
 
@@ -150,11 +151,15 @@ class Workloads:
         return {"steady": times_s, "steady worst": [max(times_s)], "steady cpu": [used_ms / count]}
 
     def burst(self) -> Samples:
-        """Fail a check on every host at once."""
-        began_at = time.monotonic()
-        for owner in self._owners:
-            owner.flip(WATCHED)
-        return {"burst": [self._converge() - began_at]}
+        """Fail a check on every host at once, several times. The cluster is quiet before each."""
+        times_s = []
+        for _ in range(self._plan.burst_count):
+            self.restore()
+            began_at = time.monotonic()
+            for owner in self._owners:
+                owner.flip(WATCHED)
+            times_s.append(self._converge() - began_at)
+        return {"burst": times_s, "burst worst": [max(times_s)]}
 
     def deploy(self) -> Samples:
         """Replace five instances on one host after another. The costs last until the cluster is quiet."""
