@@ -3,8 +3,8 @@
 Lifeguard infers local trouble from the network: relays stay silent, or this node is accused. Shoal also measures its
 own stalls and CPU load (`stall`). All of these slow the node's probes and gossip, through `score`.
 
-Only the network can make a running host look silent, however. A stall is excluded from every timer when it happens, and
-says nothing about a probe that starts afterward. The host timeout therefore depends on `lifeguard_score` alone.
+Only the network can make a running host look silent, however. A stall is excluded from every timeout when it happens,
+and says nothing about a probe that starts afterward. The host timeout therefore depends on `lifeguard_score` alone.
 """
 
 

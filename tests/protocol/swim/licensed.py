@@ -22,7 +22,7 @@ X, Y, Z = author(20), author(21), author(22)
 def licensed(seats: int, *known: Statement) -> Engine:
     """Return an engine under a license that merged some statements long ago; its time is LATE."""
     engine = started(ME, Settings.lan(seats=seats, final_probe=False), *known)
-    engine.context.timers.postpone(LATE, LATE)  # nothing was due: no stall
+    engine.context.timers.postpone(LATE, LATE, 0.0)  # nothing was due: no stall
     return engine
 
 

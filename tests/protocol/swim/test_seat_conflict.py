@@ -239,7 +239,7 @@ def test_member_that_joins_again_keeps_its_seat(past: str, obeyed: tuple[Author,
     if past == "left":
         engine.leave(0.0)
     now = RACE_S + 1
-    engine.context.timers.postpone(now, 0.0)
+    engine.context.timers.postpone(now, now, 0.0)
     join(engine, now)
     engine.membership.admission.record_heal(now)  # as any accusation does: the rival is listed beyond the seats
     effects = engine.handle_packet(now, sender.id, Packet((NoSeat(X.id),), (Claim(X.record(FIRST)),)))
@@ -260,7 +260,7 @@ def test_return_without_a_join_starts_a_probation(restarted: bool, delay_s: floa
             pass
     engine.rejoin(LATE)
     met_at = LATE + 2 * RACE_S
-    engine.context.timers.postpone(met_at + delay_s, 0.0)
+    engine.context.timers.postpone(met_at + delay_s, met_at + delay_s, 0.0)
     deliver_claim(engine, met_at, PEER.record(FIRST))
     engine.membership.admission.record_heal(met_at)  # the rival is listed beyond the seats in either case
     effects = no_seat(engine, X, now=met_at + delay_s)
@@ -323,7 +323,7 @@ def test_no_seat_is_ignored_by_a_member_with_a_seat(why: str) -> None:
     if why == "no excess":
         effects = no_seat(engine)
     elif why == "not on probation":
-        engine.context.timers.postpone(RACE_S + 1, 0.0)
+        engine.context.timers.postpone(RACE_S + 1, RACE_S + 1, 0.0)
         now = LATE + RACE_S + 1
         engine.membership.admission.record_heal(now)  # the seats are exceeded all the same
         effects = no_seat(engine, X, now=now)
@@ -376,7 +376,7 @@ def test_heal_ends() -> None:
     engine = licensed(2, PEER.record(FIRST))
     deliver_claim(engine, LATE, PEER.accuse(ME.id, FIRST))
     deliver_claim(engine, LATE, X.record(FIRST))
-    engine.context.timers.postpone(HEAL_S + 1, 0.0)
+    engine.context.timers.postpone(HEAL_S + 1, HEAL_S + 1, 0.0)
     deliver_claim(engine, LATE + HEAL_S + 1, Y.record(FIRST))
     assert (status(engine, X), status(engine, Y)) == (Status.ALIVE, None)
 

@@ -48,18 +48,31 @@ def test_disarmed_timer_never_fires() -> None:
     assert queue.next_at() is None
 
 
-def test_postpone_shifts_all_timers_and_enforces_a_floor() -> None:
-    """Postponing moves all timers by the length of a stall, and none before a given time."""
+def test_stall_shifts_the_timers_that_judge_and_gives_them_a_grace_period() -> None:
     queue = TimerQueue()
     queue.arm(3.0, Timer.PROBE)
-    queue.arm(5.5, Timer.GOSSIP)
-    queue.arm(30.0, Timer.SYNC)
-    queue.postpone(2.0, 6.0)
-    assert queue.deadline(Timer.PROBE) == 6.0
-    assert queue.deadline(Timer.GOSSIP) == 7.5
-    assert queue.deadline(Timer.SYNC) == 32.0
+    queue.arm(5.5, Timer.PING, 7)
+    queue.postpone(now=5.0, stall_s=2.0, grace_s=1.0)
+    assert queue.deadline(Timer.PING, 7) == 7.5
     assert queue.pop_due(5.9) is None
     assert queue.pop_due(6.0) == ((Timer.PROBE, None), 6.0)
+
+
+def test_stall_does_not_delay_the_timers_that_send() -> None:
+    queue = TimerQueue()
+    queue.arm(3.0, Timer.FACT_OUTBOX)
+    queue.arm(5.5, Timer.HEARTBEAT)
+    queue.postpone(now=5.0, stall_s=2.0, grace_s=1.0)
+    assert (queue.deadline(Timer.FACT_OUTBOX), queue.deadline(Timer.HEARTBEAT)) == (5.0, 5.5)
+
+
+@given(st.lists(st.tuples(st.sampled_from([Timer.PING, Timer.GOSSIP]), st.integers(0, 5), st.integers(0, 50))))
+def test_next_judging_deadline_skips_sending_and_replaced_timers(plan: list[tuple[Timer, int, int]]) -> None:
+    queue = TimerQueue()
+    for timer, about, at in plan:
+        queue.arm(at, timer, about)
+    pings = {about: at for timer, about, at in plan if timer is Timer.PING}
+    assert queue.next_judging_at(40) == min([40, *pings.values()])
 
 
 @pytest.mark.slow
@@ -105,7 +118,7 @@ def test_disarming_keeps_the_heap_bounded() -> None:
 
 
 def test_timer_backlog_is_not_a_stall(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stall postpones all timers, so a backlog must not count as one. A real pause during the backlog does."""
+    """A stall postpones timers, so a backlog must not count as one. A real pause during the backlog does."""
     monkeypatch.setattr(timers_module, "DUE_AT_ONCE", 2)
     engine = started()
     advance(engine, 1.0)

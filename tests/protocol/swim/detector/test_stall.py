@@ -1,4 +1,4 @@
-"""Timers that are persistently late set a floor for the awareness score."""
+"""A stall postpones the timers that judge a silence. Persistently late timers set a floor for the awareness score."""
 
 from collections.abc import Iterable
 from random import Random
@@ -8,11 +8,25 @@ import pytest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.stall import StallDetector
+from shoal.protocol.swim.effects import Send
+from shoal.protocol.swim.engine import Engine
 from shoal.protocol.swim.members.awareness import Awareness
 from shoal.protocol.swim.settings import Settings
+from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.packet import BUDGET_MS_MAX
-from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, started
+from tests.protocol.swim.bench import (
+    FIRST,
+    ME,
+    PEER,
+    SUBJECT,
+    advance,
+    deliver_claim,
+    only,
+    started,
+    statements_to,
+    status,
+)
 from tests.protocol.wire.sample import author
 
 
@@ -66,3 +80,59 @@ def test_allowance_for_lateness_fits_in_a_ping_req_after_long_suspends() -> None
     for day in range(1, 30):
         detector.check(day * 86_400.0, (day - 1) * 86_400.0)
     assert 2 * context.late_s * 1_000 < BUDGET_MS_MAX
+
+
+def with_unsent_fact() -> Engine:
+    """Return an engine that has published a fact at 10 s, and has not run its timers since."""
+    engine = started(ME, None, PEER.record(FIRST))
+    engine.prober.stop()
+    advance(engine, 10.0)
+    engine.put_fact(10.0, 1, b"key", b"value")
+    return engine
+
+
+@pytest.mark.parametrize("stall_s", [0.06, 3.0])
+def test_fact_is_sent_as_soon_as_a_stall_ends(stall_s: float) -> None:
+    engine = with_unsent_fact()
+    effects = engine.handle_timer(10.0 + stall_s)
+    assert engine.counters.stalls == 1
+    assert engine.membership.facts.get(ME.id, b"key") in statements_to(effects, PEER.id)
+
+
+def test_stall_lets_gossip_continue_while_a_verdict_waits_for_unread_input() -> None:
+    engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
+    engine.prober.stop()
+    deliver_claim(engine, 0.0, PEER.accuse(SUBJECT.id, FIRST))
+    advance(engine, 3.9)
+    deliver_claim(engine, 3.9, author(10).record(FIRST))
+    assert only(Send, engine.handle_timer(7.0))
+    advance(engine, 7.4)
+    assert status(engine) is Status.SUSPECT
+    advance(engine, 7.6)
+    assert status(engine) is Status.FAILED
+
+
+def test_reading_the_backlog_of_a_stall_is_no_second_stall() -> None:
+    """The fact's timer stays overdue for as long as the driver delivers datagrams."""
+    engine = with_unsent_fact()
+    for now in (13.0, 13.1, 13.2, 13.49):
+        deliver_claim(engine, now, PEER.record(FIRST))
+    assert (engine.counters.stalls, engine.context.stall_s) == (1, 3.0)
+
+
+def test_second_pause_before_any_timer_has_run_is_a_stall() -> None:
+    engine = with_unsent_fact()
+    engine.context.timers.arm(10.1, Timer.REAP, SUBJECT.id)
+    deliver_claim(engine, 13.0, PEER.record(FIRST))
+    deliver_claim(engine, 16.0, PEER.record(FIRST))
+    assert engine.counters.stalls == 2
+    assert engine.context.timers.deadline(Timer.REAP, SUBJECT.id) == pytest.approx(16.5)
+
+
+def test_overdue_sending_timer_does_not_hide_a_late_judging_one() -> None:
+    engine = with_unsent_fact()
+    deliver_claim(engine, 13.0, PEER.record(FIRST))
+    engine.context.timers.arm(13.1, Timer.REAP, SUBJECT.id)
+    deliver_claim(engine, 13.3, PEER.record(FIRST))
+    assert engine.counters.stalls == 2
+    assert engine.context.stall_s == pytest.approx(0.2)

@@ -41,7 +41,7 @@ def test_infrequent_responses_drain_the_queue() -> None:
     for _ in range(PIGGYBACKS_BURST):
         deliver_message(engine, 0.0, Ping(7))
     for step in range(RETRANSMITS_MIN - PIGGYBACKS_BURST):
-        engine.context.timers.postpone(0.2, 0.0)  # no round runs
+        engine.context.timers.postpone(0.2 * (step + 1), 0.2, 0.0)  # no round runs
         assert engine.gossip.has_broadcasts
         deliver_message(engine, 0.2 * (step + 1), Ping(7))
     assert not engine.gossip.has_broadcasts
