@@ -25,11 +25,14 @@ class BacklogFile(msgspec.Struct, Generic[T], frozen=True):
     log: logging.Logger
 
     def save(self, data_dir: Path, backlog: T, count: int) -> None:
-        """Write a backlog that has `count` items."""
+        """Write a backlog that has `count` items. A file that `pop` could not use is kept with the suffix .damaged."""
         path = data_dir / self.name
         try:
             draft_of(path).unlink(missing_ok=True)
             write_file(draft_of(path), msgspec.json.encode(backlog))
+            if path.exists():
+                damaged = path.replace(path.with_name(f"{self.name}.damaged"))
+                self.log.warning("moved the %s that could not be restored to %s", self.description, damaged)
             publish(draft_of(path), path)
         except OSError as error:
             self.log.error("lost %d %s: cannot write %s: %s", count, self.description, path, error)

@@ -83,6 +83,19 @@ async def test_damaged_file_is_reported_and_kept(config, caplog, content):
     assert path.read_bytes() == content
 
 
+async def test_stop_does_not_overwrite_a_file_that_could_not_be_restored(config):
+    async with open_node(config) as node:
+        await fill(node)
+    path = config.data_dir / "inbox.json"
+    truncated = path.read_bytes()[:-1]
+    path.write_bytes(truncated)
+    async with open_node(config) as node:
+        await node.send("a", b"later")
+    async with open_node(config) as node:
+        assert await unread(node) == [b"later"]
+    assert (config.data_dir / "inbox.json.damaged").read_bytes() == truncated
+
+
 def test_embedded_node_keeps_what_its_iterator_has_not_returned(config):
     with blocking.Cluster(config) as cluster:
         for payload in PAYLOADS:
