@@ -14,6 +14,7 @@ DEREGISTER = "/v1/catalog/deregister"
 HTTP = {"HTTP": "http://127.0.0.1:1/", "Interval": "10s"}
 TTL = {"TTL": "1m"}
 NODE = {"Node": "db1", "Address": "127.0.0.1"}
+NODE_ID = "40e4a748-2192-161a-0510-9bf59fe950b5"
 DB = {"Service": "db", "Port": 5432}
 FAILING = {"Name": "up", "ServiceID": "db", "Status": "critical"}
 LOCALITY = {"Locality": {"Region": "eu", "Zone": "a"}}
@@ -68,6 +69,24 @@ async def test_unknown_key_does_not_deregister_the_whole_node(key):
     await put(node, CATALOG, NODE | {"Service": DB})
     assert (await fetch_consul(node, "PUT", DEREGISTER, NODE | {key: "db"}, ADMIN)).status == 400
     assert await get(node, "/v1/catalog/node/db1")
+
+
+@pytest.mark.parametrize("node_id", ["", NODE_ID])
+@pytest.mark.parametrize("service_id", ["db", "0b7e2f4a-7b42-46c3-98de-5f0c1d9e3510"])
+async def test_id_of_a_service_does_not_deregister_the_whole_node(node_id, service_id):
+    node = MemoryNode()
+    await put(node, CATALOG, NODE | {"ID": node_id, "Service": DB | {"ID": service_id}})
+    response = await fetch_consul(node, "PUT", DEREGISTER, NODE | {"ID": service_id}, ADMIN)
+    assert (response.status, b"ServiceID" in response.body) == (400, True)
+    assert service_id in (await get(node, "/v1/catalog/node/db1"))["Services"]
+
+
+async def test_node_is_deregistered_with_its_own_id_and_that_can_be_repeated():
+    node = MemoryNode()
+    await put(node, CATALOG, NODE | {"ID": NODE_ID, "Service": DB})
+    for _ in range(2):
+        await put(node, DEREGISTER, NODE | {"ID": NODE_ID.upper()})
+        assert await get(node, "/v1/catalog/node/db1") is None
 
 
 @pytest.mark.parametrize(
