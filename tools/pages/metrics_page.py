@@ -63,7 +63,7 @@ incomplete. Do not add up the exporters: query `shoal:service_instances`, which 
 
 If your job gives its targets a `datacenter` or `service` label, set `honor_labels: true`.
 
-`shoal_service_missing_tags` exists only for services that have [required tags](status.md#services).
+`shoal_service_missing_tags` exists only for services that have [required tags](services.md#required-tags).
 Service and datacenter names are in lowercase.
 
 ## Discover targets
