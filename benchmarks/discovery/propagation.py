@@ -26,6 +26,8 @@ DEPLOYED = (4, 3, 2, 1, WATCHED)
 RACK_COUNT = 4
 LONE_PAUSE_S = (0.4, 0.6)
 """Random, so that the changes do not keep step with a product's timers."""
+BURST_PAUSE_S = 2.0
+"""Restoring the checks is a burst too. The rate limits that it has used recover before the next one is timed."""
 WATCHED_EVERY = 5
 """Of the steady changes, one in this many is to the watched service."""
 
@@ -155,6 +157,7 @@ class Workloads:
         times_s = []
         for _ in range(self._plan.burst_count):
             self.restore()
+            time.sleep(BURST_PAUSE_S)
             began_at = time.monotonic()
             for owner in self._owners:
                 owner.flip(WATCHED)
