@@ -1,11 +1,14 @@
 """The recipes of docs/recipes.md with the real tools, on three hosts that are secured by the production guide.
 
 The site has no route to any other network. The tests share one cluster, and each changes the settings of its own host.
+Ansible forms a cluster, and Nagios checks the whole of one, so their tests get hosts of their own.
 """
 
 import json
+import re
 import shlex
 import shutil
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -68,6 +71,15 @@ ip -n app route add default via 172.18.0.1
 """
 """Docker's default bridge, and a Compose project's own network with one container's namespace."""
 
+ANSIBLE_ENVIRONMENT = """
+export LC_ALL=C.UTF-8 ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3 ANSIBLE_PIPELINING=1
+export ANSIBLE_SSH_EXECUTABLE=$HOME/bin/ansible-ssh ANSIBLE_SSH_TRANSFER_METHOD=piped
+"""
+ANSIBLE_SSH = """#!/bin/bash
+exec ssh "${@: -2}"
+"""
+"""The site's `ssh` takes no options, so this passes on only the host and the command."""
+
 
 def install(hosts, address, *names):
     for name in names:
@@ -79,20 +91,25 @@ def resolve(hosts, address, name):
     return hosts.type(address, f"dig @127.0.0.1 -p 8600 +short {name}")
 
 
-@pytest.fixture(scope="module")
-def hosts(tmp_path_factory):
+@contextmanager
+def booted_hosts(directory):
     if reason := why_no_machine():
         pytest.skip(reason)
     for program in ("curl", "dig"):
         if shutil.which(program) is None:
             pytest.skip(f"{program} is not installed")
-    with running_site(tmp_path_factory.mktemp("site")) as site, outside_name_server(site) as queries:
+    with running_site(directory) as site, outside_name_server(site) as queries:
         try:
             for address in ADDRESSES:
                 site.boot(address, NAMES[address])
         except ExpectationFailed as error:
             pytest.skip(str(error))
-        hosts = Hosts(site, queries)
+        yield Hosts(site, queries)
+
+
+@pytest.fixture(scope="module")
+def hosts(tmp_path_factory):
+    with booted_hosts(tmp_path_factory.mktemp("site")) as hosts:
         hosts.form_cluster(MANUAL)
         for heading in ("Create an operator token", "Register a service"):
             hosts.reader.paste(*MANUAL.blocks(PRODUCTION, heading))
@@ -246,3 +263,65 @@ def imitate_container(hosts, address, service):
         hosts.type(address, f"touch {target}; cp {volume['source']} {directory / target.relative_to('/etc')}")
     variables = (f"{name}={value}" for name, value in service["environment"].items())
     return shlex.join(["ip", "netns", "exec", "app", "env", *variables])
+
+
+def test_ansible_forms_the_cluster_and_restarts_only_when_needed(tmp_path):
+    ansible = find_program("ansible-playbook")
+    (command,) = MANUAL.blocks(RECIPES, "Ansible")
+    with booted_hosts(tmp_path) as hosts:
+        (tmp_path / "bin" / "ansible-playbook").symlink_to(ansible)
+        (tmp_path / "bin" / "ansible-ssh").write_text(ANSIBLE_SSH)
+        (tmp_path / "bin" / "ansible-ssh").chmod(0o755)
+        (hosts.site.workdir / "shoal.yml").write_text(*MANUAL.blocks(RECIPES, "Ansible", "yaml"))
+        hosts.reader.paste(ANSIBLE_ENVIRONMENT, *MANUAL.blocks(PRODUCTION, "Create the cluster"))
+
+        def play(options=""):
+            return hosts.reader.shell(f"{command.strip()} {options}")
+
+        def roles():
+            return [member["tags"].get("role") for _, member in sorted(hosts.members(N1).items())]
+
+        play()
+        hosts.wait_until("every host has joined with its tag", lambda: roles() == ["web", "web", "web"])
+        assert re.findall(r"changed=(\d+)", play()) == ["0", "0", "0"]
+
+        first_pid = hosts.unit(N2, "shoal", "MainPID")
+        play(f"--limit {N2} --extra-vars role=db")
+        hosts.wait_until("the new tag has spread", lambda: roles() == ["web", "db", "web"])
+        assert hosts.unit(N2, "shoal", "MainPID") == first_pid
+
+        play(f"--limit {N2} --extra-vars dns_ttl=7s")
+        assert hosts.unit(N2, "shoal", "MainPID") != first_pid
+        _, ttl, *_ = hosts.type(N2, "dig @127.0.0.1 -p 8600 +noall +answer n1.node.consul").split()
+        assert ttl == "7"
+
+        valid = hosts.type(N1, "cat /etc/shoal/shoal.toml")
+        rejection = play("--extra-vars dns_ttl=soon || true")
+        assert "dns_node_ttl" in rejection
+        assert re.findall(r"failed=(\d+)", rejection) == ["1"]  # the other hosts are not tried
+        assert hosts.type(N1, "cat /etc/shoal/shoal.toml") == valid
+
+
+def test_nagios_plugin_tells_the_verdicts_apart(tmp_path):
+    find_program("jq")
+    create_token, plugin = MANUAL.blocks(RECIPES, "Nagios")
+    with booted_hosts(tmp_path) as hosts:
+        hosts.form_cluster(MANUAL)
+        hosts.write(N1, "/usr/local/bin/check_shoal", plugin)
+        hosts.type(N1, "chmod +x /usr/local/bin/check_shoal; id nagios || useradd --system nagios\n", create_token)
+
+        def wait_for(exit_status, pattern):
+            def is_reported():
+                done = hosts[N1].run("runuser", "--user", "nagios", "check_shoal")
+                return done.returncode == exit_status and re.fullmatch(f"{pattern}\n", done.stdout)
+
+            hosts.wait_until(f"the plugin prints {pattern!r} and exits with {exit_status}", is_reported)
+
+        wait_for(0, "healthy")
+        hosts.type(N2, "shoal services register db --port 5432")
+        hosts.type(N3, "shoal services register db --port 5432 --check-ttl 1h")  # critical until its first heartbeat
+        wait_for(1, "degraded - .*db.*")
+        hosts.type(N2, "shoal services deregister db")
+        wait_for(2, "critical - .*db.*")
+        hosts.type(N1, "systemctl stop shoal")
+        wait_for(3, "unknown - .*")
