@@ -24,7 +24,6 @@ from shoal.node.runtime.shortage import find_shortage
 from shoal.node.transport import tcp
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
-from shoal.protocol.swim.detector.watch import ring_successors
 from shoal.protocol.ulid import MemberId
 
 PEERS_MAX: Final = 7
@@ -85,7 +84,7 @@ class PathCheck:
             supervisor.call(done)
 
     def _choose_peers(self) -> list[MemberId]:
-        peers = [] if self._context.standing.has_left else list(ring_successors(self._context))
+        peers = [] if self._context.standing.has_left else list(self._context.ring_successors())
         if len(peers) <= PEERS_MAX:
             return peers
         return [*peers[:SUCCESSOR_COUNT], *filter(self._is_doubtful, peers[SUCCESSOR_COUNT:])][:PEERS_MAX]

@@ -76,6 +76,10 @@ class Nack:
     number: int
 
 
+class Heartbeat(msgspec.Struct, frozen=True):
+    """Tells a watcher that the sender is still running. It has no response."""
+
+
 class Forgotten(msgspec.Struct, frozen=True):
     """Tells a member that it was reaped, pruned or accused at this incarnation, and must publish a higher one."""
 
@@ -140,6 +144,7 @@ Message = (
     | PingReq
     | RecordReq
     | Nack
+    | Heartbeat
     | Forgotten
     | ShowKeys
     | KeysShown

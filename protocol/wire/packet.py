@@ -36,6 +36,7 @@ from shoal.protocol.wire.message import (
     Ack,
     Claim,
     Forgotten,
+    Heartbeat,
     IncompleteBatch,
     KeysShown,
     Message,
@@ -105,7 +106,8 @@ def encode_message(message: Message) -> tuple[object, ...]:  # one return per ki
 
 
 _LONE_PING, _LONE_ACK = Struct(">4sI"), Struct(">4sIBQ")
-"""A packet with a single ping or ack. These are nearly all of an idle node's traffic."""
+"""A packet with a single ping or ack. These and heartbeats are nearly all of an idle node's traffic."""
+_LONE_HEARTBEAT = pack([(kinds.HEARTBEAT,)])
 _PING_HEAD, _ACK_HEAD = b"\x91\x92\x01\xce", b"\x91\x93\x02\xce"
 """The msgpack prefix of `[[kind, uint32, ...]]`."""
 _U16_MAX = (1 << 16) - 1
@@ -114,22 +116,22 @@ _IS_U64 = 0xCF
 
 
 def _encode_lone(message: Message) -> bytes | None:
-    """Encode a lone ping or ack without msgpack. Return None for other messages and for shorter encodings."""
+    """Encode a lone ping, ack or heartbeat without msgpack. Return None for other messages and shorter encodings."""
     if type(message) is Ping and message.number > _U16_MAX:
         return _LONE_PING.pack(_PING_HEAD, message.number)
     if type(message) is Ack and message.number > _U16_MAX and (message.view_hash or 0) > U32_MAX:
         return _LONE_ACK.pack(_ACK_HEAD, message.number, _IS_U64, message.view_hash)
-    return None
+    return _LONE_HEARTBEAT if type(message) is Heartbeat else None
 
 
 def _decode_lone(payload: bytes) -> Message | None:
-    """Decode a lone ping or ack without msgpack. Return None for any other packet."""
+    """Decode a lone ping, ack or heartbeat without msgpack. Return None for any other packet."""
     if len(payload) == _LONE_PING.size and payload.startswith(_PING_HEAD):
         return Ping(_LONE_PING.unpack(payload)[1])
     if len(payload) == _LONE_ACK.size and payload.startswith(_ACK_HEAD) and payload[8] == _IS_U64:
         _, number, _, view_hash = _LONE_ACK.unpack(payload)
         return Ack(number, view_hash)
-    return None
+    return Heartbeat() if payload == _LONE_HEARTBEAT else None
 
 
 def encode_packet(packet: Packet) -> bytes:
@@ -216,6 +218,7 @@ _LAYOUTS: Layouts[Message] = Layouts(
         kinds.RECORD_REQ: (RecordReq, [expect_id, expect_incarnation]),
         kinds.NACK: (Nack, [expect_number]),
         kinds.FORGOTTEN: (Forgotten, [expect_id, expect_incarnation]),
+        kinds.HEARTBEAT: (Heartbeat, []),
         kinds.SHOW_KEYS: (ShowKeys, []),
         kinds.NO_SEAT: (NoSeat, [expect_id]),
         kinds.FACT_BATCH: (FactBatch, [_expect_u64, _expect_u64, _expect_u64, partial(expect_bool, what="wants ack")]),

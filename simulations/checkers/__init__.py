@@ -17,7 +17,7 @@ from shoal.simulations.checkers.license_seats import Seats
 from shoal.simulations.checkers.own_record import OwnIncarnation, OwnStatus, PersistedFirst
 from shoal.simulations.checkers.record import Genuine, OneRecord
 from shoal.simulations.checkers.removal import RemovedWithCause
-from shoal.simulations.checkers.replies import RepliesDieDown
+from shoal.simulations.checkers.replies import HeartbeatRate, RepliesDieDown
 from shoal.simulations.checkers.revocation import RevocationsGrow, RevokedStayOff
 from shoal.simulations.checkers.silence import QuietAboutTheDead, SilentAfterLeave
 from shoal.simulations.checkers.status_history import IncarnationGrows, LegalStates, NoResurrection
@@ -44,6 +44,7 @@ ALL_CHECKERS: tuple[type[Checker], ...] = (
     SilentAfterLeave,
     QuietAboutTheDead,
     RepliesDieDown,
+    HeartbeatRate,
     RevokedStayOff,
     RevocationsGrow,
     RemovedWithCause,

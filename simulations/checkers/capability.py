@@ -4,9 +4,10 @@ from typing import get_args
 
 from shoal.protocol.swim.effects import Send
 from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.message import Heartbeat
 from shoal.protocol.wire.relay import FactBatch, FactRequest
 from shoal.protocol.wire.segment import SegmentMessage
-from shoal.protocol.wire.statement import CAN_EVENTS, CAN_TRANSFERS, RELAYS_FACTS
+from shoal.protocol.wire.statement import CAN_EVENTS, CAN_TRANSFERS, READS_HEARTBEATS, RELAYS_FACTS
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
 from shoal.simulations.checkers.checker import Checker
 from shoal.simulations.world import Step
@@ -16,18 +17,17 @@ CAPABILITY_OF: dict[type, int] = dict.fromkeys(get_args(SegmentMessage), CAN_EVE
     FragmentAck: CAN_TRANSFERS,
     FactBatch: RELAYS_FACTS,
     FactRequest: RELAYS_FACTS,
+    Heartbeat: READS_HEARTBEATS,
 }
 
 
 class CapabilityRespected(Checker):
-    """Events, queries and direct messages are sent only to members whose record announces support for them."""
+    """Optional messages are sent only to members whose record announces support for them."""
 
     name = "capability-respected"
 
     def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
         """Compare each message with the record that the node has of its receiver."""
-        if not self.world.messaging.is_used:
-            return
         for effect in step.effects:
             if type(effect) is not Send:
                 continue

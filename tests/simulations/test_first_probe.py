@@ -1,4 +1,4 @@
-"""In a large cluster, every host is probed within three intervals, however long it has been a member."""
+"""In a large cluster, every host that sends no heartbeats is probed within three intervals, whatever its age."""
 
 from collections import defaultdict
 from itertools import pairwise
@@ -36,9 +36,9 @@ class PingLog(ObjectTransport):
         super().send(node, effect)
 
 
-def old_cluster(size: int, seed: int = 1) -> tuple[World, list[Node], list[Node]]:
+def old_cluster(size: int, seed: int = 1, *, has_heartbeats: bool = True) -> tuple[World, list[Node], list[Node]]:
     """Return a world, its founders, and the hosts that joined after the founders had chosen their long-lived peers."""
-    world = World(seed, Settings.lan(), transport=PingLog)
+    world = World(seed, Settings.lan(watch_connections=has_heartbeats), transport=PingLog)
     founders = world.settled(size, [Clock(offset_s=LONG_LIVED_MIN_S) for _ in range(size)])
     for node in founders:
         node.engine.context.long_lived_peers.refresh(node.now(world.now))
@@ -65,13 +65,23 @@ def predecessor(world: World, node: Node) -> Node:
 
 @pytest.mark.parametrize("size", [70, *long_cases(200)])
 def test_no_host_waits_more_than_three_intervals_for_a_probe(size: int) -> None:
-    world, founders, newcomers = old_cluster(size)
+    world, founders, newcomers = old_cluster(size, has_heartbeats=False)
     pings = record_pings(world)
     world.run(30.0)
     for node in (*newcomers, *founders):
         times = [world.now - 30.0, *pings[node.id], world.now]
         assert max(later - earlier for earlier, later in pairwise(times)) < 3.01
     assert sum(map(len, pings.values())) <= 31 * len(world.nodes)
+
+
+def test_dead_newcomer_is_pinged_as_soon_as_its_heartbeat_is_overdue() -> None:
+    world, _, newcomers = old_cluster(70)
+    for victim in newcomers[:3]:
+        pings = record_pings(world)
+        world.crash(victim, host=True)
+        world.run(1.2)
+        assert pings[victim.id]
+        world.run(10.0)
 
 
 @pytest.mark.parametrize("is_hung", [False, True])

@@ -136,7 +136,7 @@ def test_restart_grace_raises_only_the_default_host_timeout(grace_s, setting, ti
 
 
 def test_ring_check_yields_to_the_probe_cycle():
-    with cluster(4) as (world, (observer, *others)):
+    with cluster(4, watch_connections=False) as (world, (observer, *others)):  # no heartbeat starts another check
         for node in others:
             world.crash(node, host=True)
         engine = observer.engine

@@ -1,6 +1,7 @@
 """A newcomer spares its seed until the member list arrives, and does not send that list back."""
 
 from collections.abc import Iterator
+from statistics import median
 
 import pytest
 
@@ -134,18 +135,26 @@ def test_waiting_newcomer_relays_no_facts_to_its_seed() -> None:
     assert fact not in output.statements()
 
 
-def two_clusters() -> tuple[World, list[Node], list[Node]]:
-    world = World(1, transport=ObjectTransport)
+def two_clusters(seed: int = 1) -> tuple[World, list[Node], list[Node]]:
+    world = World(seed, transport=ObjectTransport)
     left = world.cluster(8)
     right = world.cluster(8)
     world.run(10.0)
     return world, left, right
 
 
-def test_member_that_joins_another_cluster_spreads_its_list() -> None:
-    world, left, right = two_clusters()
+def merge_s(seed: int) -> float | None:
+    world, left, right = two_clusters(seed)
     world.join(left[0], right[0])
-    assert world.run_until(lambda: all_alive(world.nodes), 1.5, 0.01) is not None
+    return world.run_until(lambda: all_alive(world.nodes), 10.0, 0.01)
+
+
+@pytest.mark.slow
+def test_member_that_joins_another_cluster_spreads_its_list() -> None:
+    """In a third of the runs, gossip misses a member, which catches up when an ack shows a different view."""
+    times_s = [merge_s(seed) for seed in range(1, 32)]
+    assert None not in times_s
+    assert median(times_s) <= 1.5
 
 
 class UnlimitedQueue(BroadcastQueue):

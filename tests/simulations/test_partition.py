@@ -107,7 +107,7 @@ def test_traffic_returns_to_baseline_after_healing() -> None:
     world.run(60.0)
     packets, syncs = sent(nodes), sum(node.engine.counters.syncs for node in nodes)
     world.run(60.0)
-    assert sent(nodes) - packets <= 6 * 60 * 2 + 60
+    assert sent(nodes) - packets <= 6 * 60 * 7 / 3 + 60  # in three intervals, three heartbeats and two probes
     assert sum(node.engine.counters.syncs for node in nodes) - syncs <= 6 * (60 / 7.5 + 1)
 
 

@@ -113,7 +113,8 @@ def test_a_slow_member_gets_fewer_batches_and_delays_nobody():
     for batches in (to_slow, to_quick):
         fleet.world.watch(batches)
     for turn in range(25):
-        fleet.world.after(0.4 * turn, partial(fleet.world.pause, slow, 0.38))
+        # It runs for less than a round trip. With more, it would ack some batches at once, and count as quick again.
+        fleet.world.after(0.4 * turn, partial(fleet.world.pause, slow, 0.3995))
     assert measure(fleet, Fleet.change_steadily).longest_s <= 0.5
     assert len(to_slow.sizes) < 0.75 * len(to_quick.sizes)
 

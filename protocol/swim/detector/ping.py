@@ -34,6 +34,8 @@ score."""
 SHORTEST_SHARE = 0.04
 """The shortest wait for an ack from a member whose port may be closed, as a fraction of the probe timeout: 20 ms in the
 lan profile. Two round trips are added to it."""
+QUICK_SHARE = 0.2
+"""The least wait for a ping that precedes a full probe, as a fraction of the probe timeout."""
 
 Answered = Callable[[float, bool], None]
 """Called with (now, whether an ack arrived) when a ping is answered or times out."""
@@ -69,6 +71,10 @@ class Pinger:
         """Return the shortest time in which an ack can be expected from a member, before scaling by awareness."""
         timeout_s = self._context.settings.probe_timeout_s
         return min(timeout_s, SHORTEST_SHARE * timeout_s + 2 * (self._context.times.rtt_s(target) or 0.0))
+
+    def quick_wait_s(self, target: MemberId) -> float:
+        """Return the wait for a ping that only decides whether a full probe is needed. A late ack costs that probe."""
+        return max(QUICK_SHARE * self._context.settings.probe_timeout_s, self.shortest_wait_s(target))
 
     def ask(
         self,

@@ -1,7 +1,8 @@
 """steady: an idle cluster with drifting clocks raises no suspicion and sends only baseline traffic.
 
-That is one ping and one ack per member and probe interval, and one sync per member about every ten sync periods. There
-is a lower bound too: the death of a member that is not probed would not be detected.
+That is one heartbeat per member and probe interval, a ping and an ack in two intervals out of three, and one sync per
+member about every ten sync periods. Without watch connections, there are no heartbeats and a probe in every interval.
+There is a lower bound too: the death of a member that is not probed would not be detected.
 """
 
 from collections.abc import Iterator
@@ -14,6 +15,8 @@ from shoal.simulations.scenario import Draft, Scenario
 from shoal.simulations.scenarios.environment import positive, settle
 
 DATAGRAMS_PER_PROBE = 2
+PROBES_BESIDE_HEARTBEATS = 2 / 3
+"""Probes per interval, while heartbeats arrive."""
 SLACK = 3
 """Tolerance in a node's probe count, for the start and end of the run and for clock drift."""
 
@@ -27,12 +30,14 @@ def draw(draft: Draft) -> None:
 
 
 def judge(run: Run) -> Iterator[str]:
-    """Check that no member was suspected, each member probed once per interval, and almost nothing else was sent."""
+    """Check that no member was suspected, each member probed at the usual rate, and almost nothing else was sent."""
     counts, settings = run.recorder.counts, run.settings
     if counts["suspicions"]:
         yield f"{counts['suspicions']} suspicions in a run without faults"
     lasted_s, others = run.world.now - run.began_at, len(run.nodes) - 1
-    expected = lasted_s / settings.probe_interval_s if others else 0.0
+    intervals = lasted_s / settings.probe_interval_s if others else 0.0
+    expected = intervals * PROBES_BESIDE_HEARTBEATS if settings.watch_connections else intervals
+    heartbeats = intervals if settings.watch_connections else 0.0
     left_out = AGREED_SKIPS_MAX + 1
     syncs_max = ceil(2 * lasted_s / (left_out * sync_period_s(settings.sync_interval_s, len(run.nodes)))) + 1
     for node in run.nodes:
@@ -44,7 +49,7 @@ def judge(run: Run) -> Iterator[str]:
         if counters.stalls:
             yield f"{node.name} detected {counters.stalls} stalls but was never paused"
     sent = sum(node.sent for node in run.nodes)
-    most = DATAGRAMS_PER_PROBE * (expected + SLACK) * len(run.nodes)
+    most = (DATAGRAMS_PER_PROBE * (expected + SLACK) + heartbeats) * len(run.nodes)
     if sent > most:
         yield f"{sent} datagrams in {lasted_s:g} s (the limit is {most:.0f})"
 
@@ -54,7 +59,7 @@ SCENARIO = Scenario(
     summary="the cluster is idle for a minute",
     promises=(
         "no member is suspected, and no node detects a stall",
-        "each member sends one probe per interval, which costs two datagrams",
+        "in three intervals, each member sends three heartbeats and two probes, which costs seven datagrams",
         "each member starts at most two syncs per ten sync periods, plus one",
     ),
     draw=draw,

@@ -104,12 +104,14 @@ def test_ping_begins_no_probe_where_that_is_disabled() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("piggyback_probe", [True, False])
-def test_cluster_probes_once_an_interval(piggyback_probe: bool) -> None:
-    """Each node of a cluster probes once per interval, whether it probes early or not."""
-    world = World(1, Settings.lan(piggyback_probe=piggyback_probe), transport=ObjectTransport)
+@pytest.mark.parametrize(("has_heartbeats", "expected"), [(True, 40), (False, 60)])
+def test_probe_rate_of_a_cluster(piggyback_probe: bool, has_heartbeats: bool, expected: int) -> None:
+    """Each node probes once per interval, less the turns that heartbeats replace, whether it probes early or not."""
+    settings = Settings.lan(piggyback_probe=piggyback_probe, watch_connections=has_heartbeats)
+    world = World(1, settings, transport=ObjectTransport)
     nodes = world.cluster(20)
     before = [node.engine.counters.probes for node in nodes]
     world.run(60.0)
     counts = [node.engine.counters.probes - begun for node, begun in zip(nodes, before, strict=True)]
-    assert min(counts) >= 59
-    assert max(counts) <= 61
+    assert min(counts) >= expected - 1
+    assert max(counts) <= expected + 1

@@ -18,6 +18,7 @@ from shoal.protocol.wire.field import INCARNATION_MAX
 from shoal.protocol.wire.message import (
     Ack,
     Forgotten,
+    Heartbeat,
     Join,
     JoinAnswer,
     KeysShown,
@@ -59,6 +60,7 @@ messages: st.SearchStrategy[Message] = st.one_of(
     st.builds(Nack, numbers),
     st.builds(Forgotten, ids, incarnations),
     st.just(ShowKeys()),
+    st.just(Heartbeat()),
     st.builds(KeysShown, key_ids, numbers),
     st.builds(NoSeat, ids),
     st.builds(RecordReq, ids, incarnations),

@@ -66,7 +66,7 @@ def test_stall_does_not_delay_the_timers_that_send() -> None:
     assert (queue.deadline(Timer.FACT_OUTBOX), queue.deadline(Timer.HEARTBEAT)) == (5.0, 5.5)
 
 
-@given(st.lists(st.tuples(st.sampled_from([Timer.PING, Timer.GOSSIP]), st.integers(0, 5), st.integers(0, 50))))
+@given(st.lists(st.tuples(st.sampled_from([Timer.PING, Timer.FACT_OUTBOX]), st.integers(0, 5), st.integers(0, 50))))
 def test_next_judging_deadline_skips_sending_and_replaced_timers(plan: list[tuple[Timer, int, int]]) -> None:
     queue = TimerQueue()
     for timer, about, at in plan:

@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.status import Status
-from shoal.protocol.swim.detector.watch import ring_successors
 from shoal.protocol.swim.gossip.broadcast_queue import CATCH_UP_SIZE_MAX
 from shoal.protocol.swim.members.address_proof import AddressProofs
 from shoal.protocol.swim.members.fact_store import FACTS_TOTAL_MAX
@@ -121,12 +120,12 @@ def test_choosing_gossip_targets_checks_only_a_few_members():
 def test_the_watch_ring_is_not_sorted_again_after_a_change(monkeypatch):
     def positions_read(size):
         engine, read = among(size), []
-        next(ring_successors(engine.context))
+        next(engine.context.ring_successors())
         with monkeypatch.context() as patch:
             counting = lambda id: read.append(id) or ring_position(id)  # noqa: E731
             patch.setattr("shoal.protocol.swim.members.live_set.ring_position", counting)
             fail(engine, crowd(size)[0])
-            next(ring_successors(engine.context))
+            next(engine.context.ring_successors())
         return len(read)
 
     assert positions_read(MANY) <= 2 * positions_read(FEW)
@@ -167,4 +166,4 @@ def test_the_indexes_agree_with_the_member_list(steps):
             assert engine.context.datacenters.has_alive_member(name) == (Status.ALIVE in statuses)
         ring = sorted((one.id for one in membership if one.is_live), key=ring_position)
         own = ring.index(ME.id)
-        assert list(ring_successors(engine.context)) == ring[own + 1 :] + ring[:own]
+        assert list(engine.context.ring_successors()) == ring[own + 1 :] + ring[:own]

@@ -8,6 +8,7 @@ from shoal.protocol.wire.key_change import KeyStep
 from shoal.protocol.wire.message import (
     Ack,
     Forgotten,
+    Heartbeat,
     Join,
     JoinAnswer,
     KeyringOffer,
@@ -58,6 +59,7 @@ FIELDS: dict[type[Message], tuple[st.SearchStrategy[Any], ...]] = {
     Ack: (numbers, hashes),
     PingReq: (numbers, ids, st.integers(0, 600_000)),
     Nack: (numbers,),
+    Heartbeat: (),
     Forgotten: (ids, incarnations),
     NoSeat: (ids,),
     RecordReq: (ids, incarnations),

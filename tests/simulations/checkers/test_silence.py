@@ -46,15 +46,18 @@ def test_silent_after_leave_reports_a_join_that_outlives_the_leave(monkeypatch: 
 
 def test_silent_after_leave_accepts_a_join_that_was_asked_for_before_a_revocation() -> None:
     """A node is asked to join, and is revoked before the seed knows: that join may bring it back for a moment."""
-    harness = CheckerHarness()
-    operator, owner, seed = harness.nodes[:3]
-    harness.world.join(owner, seed)
-    revocation = operator.engine.sign_revocation(owner.id, harness.world.unix_ms(operator), revoked=True)
-    harness.receive(operator, owner, Claim(decode_statement(revocation)))
-    assert owner.engine.standing.has_left
-    assert harness.world.run_until(lambda: not owner.engine.standing.has_left, 1.0, 0.001) is not None
-    harness.world.run(10.0)
-    assert harness.complainers() == set()
+    returns = []
+    for number in range(1, 7):  # in about half of the runs, the revocation overtakes the join
+        harness = CheckerHarness(seed=number)
+        operator, owner, seed = harness.nodes[:3]
+        harness.world.join(owner, seed)
+        revocation = operator.engine.sign_revocation(owner.id, harness.world.unix_ms(operator), revoked=True)
+        harness.receive(operator, owner, Claim(decode_statement(revocation)))
+        assert owner.engine.standing.has_left
+        returns.append(harness.world.run_until(lambda owner=owner: not owner.engine.standing.has_left, 1.0, 0.001))
+        harness.world.run(10.0)
+        assert harness.complainers() == set()
+    assert any(returns)
 
 
 @pytest.mark.slow

@@ -7,6 +7,7 @@ import pytest
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.effects import Dial, StreamClose
+from shoal.protocol.swim.settings import Settings
 from shoal.simulations.world import World
 from shoal.simulations.world.object_transport import ObjectTransport
 from shoal.simulations.world.sealed_transport import SealedTransport
@@ -19,7 +20,7 @@ from shoal.simulations.world.transport import Transport
 def test_abandoned_stream_is_reported_closed_and_never_open(
     transport: Callable[[World], Transport], given_up_s: float, paused_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world = World(1, transport=transport)
+    world = World(1, Settings.lan(watch_connections=False), transport=transport)  # no heartbeat starts a probe
     one, other = world.cluster(2)
     events: list[tuple[int, str]] = []
 

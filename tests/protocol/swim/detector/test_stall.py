@@ -99,14 +99,13 @@ def test_fact_is_sent_as_soon_as_a_stall_ends(stall_s: float) -> None:
     assert engine.membership.facts.get(ME.id, b"key") in statements_to(effects, PEER.id)
 
 
-def test_stall_lets_gossip_continue_while_a_verdict_waits_for_unread_input() -> None:
+def test_accusations_and_verdicts_wait_for_the_input_that_a_stall_left_unread() -> None:
     engine = started(ME, None, PEER.record(FIRST), SUBJECT.record(FIRST))
     engine.prober.stop()
     deliver_claim(engine, 0.0, PEER.accuse(SUBJECT.id, FIRST))
     advance(engine, 3.9)
     deliver_claim(engine, 3.9, author(10).record(FIRST))
-    assert only(Send, engine.handle_timer(7.0))
-    advance(engine, 7.4)
+    assert not only(Send, engine.handle_timer(7.0) + advance(engine, 7.4))
     assert status(engine) is Status.SUSPECT
     advance(engine, 7.6)
     assert status(engine) is Status.FAILED

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.protocol.swim.detector.watch import ring_successors
 from shoal.protocol.swim.members.live_set import LiveSet
 from shoal.protocol.swim.relay.ring import EVERYONE, position_of
 from shoal.protocol.swim.relay.sorted_overlay import SortedOverlay
@@ -30,7 +29,7 @@ def peak_bytes_to_read_rings(size):
     tracemalloc.start()
     try:
         assert len(engine.fact_tree.ring.indexes(EVERYONE)) == size - 1
-        next(ring_successors(engine.context))
+        next(engine.context.ring_successors())
         return tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
@@ -59,7 +58,7 @@ def test_rings_follow_a_crash_a_join_and_a_change_of_datacenter():
         ring = node.engine.fact_tree.ring
         assert [ring[index] for index in ring.indexes(EVERYONE)] == by_position
         own = by_hash.index(node.id)
-        assert list(ring_successors(node.engine.context)) == by_hash[own + 1 :] + by_hash[:own]
+        assert list(node.engine.context.ring_successors()) == by_hash[own + 1 :] + by_hash[:own]
 
 
 @given(st.sets(NUMBERS), st.lists(NUMBERS, max_size=20))
