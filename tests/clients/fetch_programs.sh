@@ -88,7 +88,7 @@ fetch conda nomad 1.11.3
 fetch conda tofu 1.11.5 opentofu
 fetch conda_provider terraform-provider-consul 2.23.0
 fetch conda docker-compose 5.5.1
-fetch conda ansible-playbook 2.19.3 ansible-core
+fetch conda ansible-playbook 2.20.3 ansible-core  # 2.19 does not support Python 3.14, which conda chooses
 
 for program in $required; do
     [ -x "bin/$program" ] && continue
