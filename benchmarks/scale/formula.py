@@ -15,7 +15,7 @@ from math import log
 from shoal.protocol.security.datagram import SEALED_OVERHEAD
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 from shoal.protocol.swim.sync.anti_entropy import AGREED_SKIPS_MAX, sync_period_s
-from shoal.protocol.wire.message import Ack, Packet, Ping
+from shoal.protocol.wire.message import Ack, Heartbeat, Packet, Ping
 from shoal.protocol.wire.packet import encode_packet
 
 DATAGRAM_HEADERS_SIZE = 28
@@ -31,6 +31,8 @@ SYNC_SIZE = SYNC_PAYLOAD_SIZE + SYNC_SEGMENTS * SEGMENT_HEADERS_SIZE
 _LARGEST_PING = Packet((Ping(2**32 - 1),))
 _LARGEST_ACK = Packet((Ack(2**32 - 1, 2**64 - 1),))
 """Random numbers rarely take fewer bytes."""
+IDLE_PROBES = 2 / 3
+"""Probes per interval. Heartbeats replace every third."""
 
 
 def datagram_size(packet: Packet) -> int:
@@ -78,9 +80,10 @@ def idle_syncs_per_s(nodes: int, settings: Settings) -> float:
 def idle_bytes_per_s(nodes: int, settings: Settings) -> float:
     """Return the bytes that an idle member sends per second, including IP headers."""
     probe_size = datagram_size(_LARGEST_PING) + datagram_size(_LARGEST_ACK)
-    return probe_size / settings.probe_interval_s + SYNC_SIZE * idle_syncs_per_s(nodes, settings)
+    interval_size = IDLE_PROBES * probe_size + datagram_size(Packet((Heartbeat(),)))
+    return interval_size / settings.probe_interval_s + SYNC_SIZE * idle_syncs_per_s(nodes, settings)
 
 
 def idle_packets_per_s(nodes: int, settings: Settings) -> float:
     """Return the datagrams and TCP segments that an idle member sends per second."""
-    return 2.0 / settings.probe_interval_s + SYNC_SEGMENTS * idle_syncs_per_s(nodes, settings)
+    return (2 * IDLE_PROBES + 1) / settings.probe_interval_s + SYNC_SEGMENTS * idle_syncs_per_s(nodes, settings)

@@ -120,14 +120,14 @@ CURVES = (
         "bytes",
         "sent by an idle node, IP headers included",
         "B/s",
-        "constant: a ping and an ack per probe interval, plus a sync per ten sync periods",
+        "constant: 3 heartbeats, 2 pings and 2 acks per three probe intervals, plus a sync per ten sync periods",
         formula.idle_bytes_per_s,
     ),
     Curve(
         "packets",
         "packets sent by an idle node",
         "1/s",
-        "constant: 2 datagrams per probe interval, plus a sync's segments per ten sync periods",
+        "constant: 7 datagrams per three probe intervals, plus a sync's segments per ten sync periods",
         formula.idle_packets_per_s,
     ),
     Curve(

@@ -19,7 +19,7 @@ class Settings:
 
     profile: ProfileName
     probe_interval_s: float
-    """One member is probed per interval. A shorter interval detects failures sooner and costs more traffic and CPU."""
+    """The period of probes and heartbeats. A shorter one detects failures sooner and costs more traffic and CPU."""
     probe_timeout_s: float
     """How long to wait for a direct ack before asking relays. It must be above the 99th percentile of the round-trip
     time, and below the probe interval."""
@@ -64,7 +64,7 @@ class Settings:
     `swim.detector.corroboration` and `swim.detector.relayed_ack`."""
     watch_connections: bool = True
     """Keep idle connections to two members, and probe one as soon as its connection closes. If off, this node neither
-    watches nor is watched. This is Shoal's extension; see `swim.detector.watch`."""
+    watches nor is watched, and has no heartbeats. This is Shoal's extension; see `swim.detector.watch`."""
     restart_grace_s: float | None = None
     """How long a process that has provably exited may take to return before it is declared failed. None selects
     two or three probe intervals: 3 s in the lan profile, 2 s in local, and 15 s in wan."""

@@ -1,5 +1,7 @@
 """Agents of the previous release and of this checkout form one cluster."""
 
+import re
+
 import pytest
 
 from shoal.client import Client, WaitTimeoutError
@@ -54,6 +56,9 @@ def test_mixed_cluster_shares_state_and_upgrades(released, tmp_path, is_seed_rel
 
         wait_agreed()
         assert not [entry for agent in cluster.agents for entry in agent.history("member-failed")]
+        for agent in cluster.agents:  # each release is sent only the messages that it reads
+            metrics = Client(agent.listening["http"], agent.token).exchange("GET", "/metrics").body.decode()
+            assert set(re.findall(r"shoal_unknown_messages_total\{.*\} (.*)", metrics)) == {"0.0"}
 
         crashed, leaving = cluster.agents[2:]
         crashed.kill()

@@ -4,12 +4,14 @@ Each trial has its own victim and phase, because the time depends on where the f
 """
 
 from random import Random
+from statistics import median
 
 import pytest
 
 from shoal.protocol.swim.members.live_set import ring_position
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 from shoal.simulations.world import Node, ObjectTransport, World
+from shoal.simulations.world.sealed_transport import SealedTransport
 from tests.simulations.playbook import HOUR_S, all_alive, failures
 from tests.support.effort import long_cases
 
@@ -46,6 +48,21 @@ def test_every_member_knows_of_a_dead_host_within_the_bound(size, count):
         assert time_last_verdict(world, victim, others) <= BOUND_S, seed
 
 
+@pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
+def test_bound_holds_where_addresses_must_first_be_validated(seed):
+    """Half of the members have no watch connections, so a watcher is often not the predecessor that probes."""
+    world = World(seed, Settings.lan(), transport=SealedTransport)
+    nodes = [world.add(settings=Settings.lan(watch_connections=bool(index % 2))) for index in range(24)]
+    for node in nodes[1:]:
+        world.join(node, nodes[0])
+    world.run(5.0)
+    for node in nodes[1::2]:
+        watches = [other.engine.watches.get(node.id) for other in nodes]
+        assert any(watch and watch.heartbeat_at >= world.now - 1.1 for watch in watches), node.name
+    world.crash(nodes[1], host=True)
+    assert time_last_verdict(world, nodes[1], [nodes[0], *nodes[2:]]) <= BOUND_S
+
+
 @pytest.mark.parametrize("seed", range(4))
 def test_bound_returns_after_the_closest_watcher_has_died(seed):
     world, victim, (*others, watcher) = start(12, seed)
@@ -57,11 +74,15 @@ def test_bound_returns_after_the_closest_watcher_has_died(seed):
 
 @trials
 def test_no_member_is_left_waiting_for_a_confirmation_of_a_frozen_process(size, count):
-    """Three accusers are found within a few intervals. A member that misses one would wait twice as long."""
+    """Random probes find the accusers, so only the median has a limit. A member that missed one would be 10 s late."""
+    times_s = []
     for seed in range(count):
         world, victim, others = start(size, seed)
         world.pause(victim, HOUR_S)
-        assert time_last_verdict(world, victim, others) <= suspicion_shortest_s(4, size, 1.0) + 4, seed
+        times_s.append(time_last_verdict(world, victim, others))
+        verdicts_at = [change.at for change in failures(others)]
+        assert max(verdicts_at) - min(verdicts_at) <= 1.0, seed
+    assert median(times_s) <= suspicion_shortest_s(4, size, 1.0) + 2.2
 
 
 @trials

@@ -50,6 +50,16 @@ def test_suspected_watcher_is_passed_over():
     assert recipients(beat(engine, 1.6)) == [NEXT_CLOSEST.id]
 
 
+def test_heartbeats_begin_when_a_watcher_gains_the_capability():
+    engine, _ = watching()
+    merge(engine, 1.0, CLOSEST.record(FIRST + 1, capabilities=CAPABILITIES & ~READS_HEARTBEATS))
+    engine.handle_stream_opened(1.0, engine.new_stream(), CLOSEST.id, Purpose.WATCH)
+    assert not recipients(advance(engine, 5.0))
+    merge(engine, 5.0, CLOSEST.record(FIRST + 2, capabilities=CAPABILITIES))
+    engine.context.answered_at = 5.0
+    assert recipients(advance(engine, 6.1)) == [CLOSEST.id]
+
+
 def test_flood_of_heartbeats_is_not_passed_on():
     engine = watched()
     sent = [id for step in range(1, 1001) for id in recipients(beat(engine, 1 + step / 100))]
