@@ -81,7 +81,9 @@ export class Catalog extends EventTarget {
     const responses = await this.#cached("instances", [this.#polls, spellings], () => Promise.all(
       spellings.map((spelling) => read(`/v1/cluster/services/${encodeURIComponent(spelling)}`)),
     ));
-    return { ...rest, verdicts, instances: responses.flatMap((response) => response.instances) };
+    // A response also has the other spellings from each datacenter that lacks the requested one.
+    const instances = responses.flatMap((response, index) => response.instances.filter((one) => one.service === spellings[index]));
+    return { ...rest, verdicts, instances };
   }
 
   node(id) {

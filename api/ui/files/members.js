@@ -6,6 +6,7 @@ import { DatacenterFilter, datacenterOf, inSelectedDatacenter } from "./datacent
 import { badge, byName, counted, make, redraw, roundTrip, statusMark } from "./dom.js";
 import { EXTERNAL } from "./external.js";
 import { link, param, setParams } from "./location.js";
+import { hasWord, wordsOf } from "./search.js";
 import { ago } from "./time.js";
 
 const ROW_HEIGHT = 38;
@@ -14,22 +15,26 @@ const SPARE = 8;
 /** Unhealthy members sort first. */
 const RANK = { failed: 0, suspect: 1, alive: 2, left: 3, [EXTERNAL]: 4 };
 const DEFAULT_SORT = "status";
+/** The terms of the filter that compare a member's state. With any other value, these keys are tags like the rest. */
+const STATES = new Map([["status", Object.keys(RANK)], ["health", [...HEALTH, "unknown"]]]);
 
 const DATACENTER_COLUMN = ["DC", datacenterOf, datacenterOf, "datacenter"];
+/** Each column's title, cell, sort key and class. A member without a value has the sort key null. */
 const COLUMNS = [
   ["Name", (member) => (member.is_local ? `${member.name} (this node)` : member.name), (member) => member.name],
   DATACENTER_COLUMN,
   ["Status", statusCell, (member) => RANK[member.status] * HEALTH.length + Math.max(0, HEALTH.indexOf(member.health)), "state"],
-  ["Since", (member) => ago(member.since), (member) => -(member.since ?? 0), "wide"],
-  ["RTT", (member) => roundTrip(member.doubt === "stale" ? null : member.rtt_s), (member) => member.rtt_s ?? Infinity, "wide"],
+  ["Since", (member) => ago(member.since), (member) => (member.since ? -member.since : null), "wide"],
+  ["RTT", (member) => roundTrip(member.doubt === "stale" ? null : member.rtt_s), (member) => member.rtt_s ?? null, "wide"],
   ["Address", (member) => member.address, (member) => member.address, "wide"],
-  ["Version", (member) => member.version, (member) => member.version ?? "", "wide extra"],
+  ["Version", (member) => member.version, (member) => member.version ?? null, "wide extra"],
   ["Tags", tagText, tagText, "wide extra"],
 ];
 
-/** Return the worst state of a member's checks, given its entry in the list of unhealthy nodes. */
-function worstCheck(checks) {
-  if (!checks) return "passing";
+/** Return the worst state of a member's checks, or null if it has left. `checks` is its entry in the list of unhealthy nodes. */
+function worstCheck({ status, checks }) {
+  if (status === "left") return null;
+  if (!checks) return status === "failed" ? "critical" : "passing";
   if (checks.maintenance || !checks.failing) return "maintenance";
   return checks.critical ? "critical" : "warning";
 }
@@ -52,14 +57,25 @@ function tagText(member, hasDatacenterColumn = false) {
   return Object.entries(tags).map(([key, value]) => `${key}=${value}`).join(" ");
 }
 
-/** Return whether a member matches every term of the filter: `text`, `key=text` or `key!=text`. */
-export function fits(member, words) {
-  return words.every((word) => {
-    const [, key, not, wanted] = word.match(/^([\w.-]+)(!?)=(.*)$/) ?? [];
-    if (key === undefined) return `${member.name} ${member.address} ${member.status} ${tagText(member)}`.toLowerCase().includes(word);
-    const held = { ...member.tags, dc: member.datacenter, ...member }[key];
-    return (String(held ?? "").toLowerCase() === wanted) === (not === "");
-  });
+/** Return whether a member matches a word of the filter: `text`, `key=value` or `key!=value`. */
+function fits(member, word) {
+  const [, key, not, value] = word.match(/^([^=]+?)(!?)=(.*)$/s) ?? [];
+  if (key === undefined) return hasWord([member.name, member.address, member.status, tagText(member)], word);
+  return hasValue(member, key, value) === !not;
+}
+
+/** Compare exactly, as `shoal members --tag` does. Only a datacenter ignores case, as with `--datacenter`. */
+function hasValue(member, key, value) {
+  if (STATES.get(key)?.includes(value)) return member[key] === value;
+  if (key === "dc") return datacenterOf(member) === value.toLowerCase();
+  return { region: member.region, ...member.tags }[key] === value;
+}
+
+/** Compare two sort keys. Null comes last in either direction. */
+function compare(one, other, down) {
+  if (one === null || other === null) return (one === null) - (other === null);
+  const order = typeof one === "number" ? one - other : byName(one, other);
+  return down ? -order : order;
 }
 
 export class MembersView {
@@ -73,7 +89,7 @@ export class MembersView {
   #body = make("tbody");
   #count = make("span", { class: "soft count", role: "status" });
   #filter = make("input", {
-    type: "search", id: "filter", placeholder: "role=web health!=passing", "aria-label": "Filter members",
+    type: "search", id: "filter", placeholder: "role=web health!=passing", "aria-label": "Filter members", autocapitalize: "off",
     oninput: () => setParams({ q: this.#filter.value }),
   });
 
@@ -95,7 +111,7 @@ export class MembersView {
   render(chosen) {
     this.#chosen = chosen;
     if (this.#filter.value !== param("q")) this.#filter.value = param("q");
-    const words = this.#filter.value.toLowerCase().split(/\s+/).filter(Boolean);
+    const words = wordsOf(this.#filter.value);
     const { column, down } = sortOrder();
     const key = COLUMNS[column][2];
     const members = [...this.#cluster.members.values()];
@@ -103,15 +119,15 @@ export class MembersView {
     const all = words.length ? [...members, ...external] : members;
     for (const member of all) {
       member.checks = this.#catalog.unhealthy.get(member.catalogId ?? member.id);
-      member.health = this.#catalog.isKnown ? worstCheck(member.checks) : "unknown";
+      member.health = this.#catalog.isKnown ? worstCheck(member) : "unknown";
       member.doubt = this.#doubtAbout(member);
     }
     this.#datacenters.render([...members, ...external].map(datacenterOf));
     this.#drawHead();
-    this.#rows = all.filter((member) => inSelectedDatacenter(member) && fits(member, words)).sort((one, other) => {
+    const found = all.filter((member) => inSelectedDatacenter(member) && words.every((word) => fits(member, word)));
+    this.#rows = found.sort((one, other) => {
       const [a, b] = [one, other].map((member) => key(member, this.#datacenters.hasSeveral));
-      const order = typeof a === "number" ? Math.sign(a - b) || 0 : byName(a, b);
-      return (down ? -order : order) || byName(one.name, other.name) || byName(one.id, other.id);
+      return compare(a, b, down) || byName(one.name, other.name) || byName(one.id, other.id);
     });
     this.#showCounts(words.length > 0);
     [...this.head.children].forEach((cell, place) => {
@@ -158,8 +174,11 @@ export class MembersView {
   }
 
   #draw() {
-    const first = Math.max(0, Math.floor(this.scroll.scrollTop / ROW_HEIGHT) - SPARE);
-    const last = Math.min(this.#rows.length, first + Math.ceil(this.scroll.clientHeight / ROW_HEIGHT) + 2 * SPARE);
+    const inView = Math.ceil(this.scroll.clientHeight / ROW_HEIGHT);
+    // A filter can make the list end above the scroll position.
+    const top = Math.min(Math.floor(this.scroll.scrollTop / ROW_HEIGHT), this.#rows.length - inView);
+    const first = Math.max(0, top - SPARE);
+    const last = Math.min(this.#rows.length, first + inView + 2 * SPARE);
     const focused = document.activeElement?.closest?.("tr[data-id]")?.dataset.id;
     this.#body.replaceChildren(
       gap(first, this.#columns.length), ...this.#rows.slice(first, last).map((member, place) => this.#row(member, first + place)),

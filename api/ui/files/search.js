@@ -1,10 +1,19 @@
 // The rule that every search box follows: each word must occur somewhere, in any order and in any case.
 
-/** Split a search into its words. */
-export const wordsOf = (search) => search.split(/\s+/).filter(Boolean);
+/** Double quotes around a word, or around the value in `key=value`, let it contain spaces. */
+const WORD = /([^\s=]+=)?"([^"]*)"(?!\S)|\S+/g;
 
-/** Return whether every word of a search occurs in one of the texts. Absent texts are skipped. */
+/** Split a search into its words. */
+export function wordsOf(search) {
+  return [...search.matchAll(WORD)].map(([word, key = "", quoted]) => (quoted === undefined ? word : key + quoted));
+}
+
+/** Return whether a word occurs in one of the texts. Absent texts are skipped. */
+export function hasWord(texts, word) {
+  return texts.join(" ").toLowerCase().includes(word.toLowerCase());
+}
+
+/** Return whether every word of a search occurs in one of the texts. */
 export function matchesWords(search, texts) {
-  const text = texts.join(" ").toLowerCase();
-  return wordsOf(search.toLowerCase()).every((word) => text.includes(word));
+  return wordsOf(search).every((word) => hasWord(texts, word));
 }

@@ -7,6 +7,7 @@ import { badge, byName, chips, counted, make, redraw, statusMark, table, unknown
 import { current, go, link, param, setParams } from "./location.js";
 import { lossNotice } from "./loss.js";
 import { prose, summaryProse } from "./prose.js";
+import { matchesWords } from "./search.js";
 import { NOT_COUNTED, SERVICE_STATES, worstStates } from "./verdicts.js";
 
 /** Rows and cards drawn at once. The search finds the others. */
@@ -104,7 +105,7 @@ export class ServicesView {
     const found = selected
       .filter((row) => !status || hasStatus(row))
       .filter((row) => !health || (row.state === health && worst.get(row.id) === health))
-      .filter((row) => matches([row.name, ...row.tags]))
+      .filter((row) => matchesWords(param("q"), [row.name, ...row.tags]))
       .sort((one, other) => rank(one) - rank(other) || hasOutage(other) - hasOutage(one)
         || byName(one.name, other.name) || byName(one.datacenter, other.datacenter));
     const { hasSeveral } = this.#datacenters;
@@ -134,7 +135,8 @@ export class ServicesView {
     const status = this.#status.value;
     const found = instances
       .filter(inSelectedDatacenter)
-      .filter((one) => (!status || healthOf(one) === status) && matches([one.id, one.node, endpoint(one), ...one.tags, ...pairs(one.meta)]))
+      .filter((one) => !status || healthOf(one) === status)
+      .filter((one) => matchesWords(param("q"), [one.id, one.node, endpoint(one), ...one.tags, ...pairs(one.meta)]))
       .sort((one, other) => isStandby(one) - isStandby(other) || byHealth(healthOf(one), healthOf(other)) || byName(one.node, other.node) || byName(one.id, other.id));
     this.#showCount(found.length, instances.length, "instance");
     return this.#results(found, "instance", INSTANCES_MAX, (shown) => shown.map((one) => this.#instanceCard(one, mark(one), failures[one.node_id])));
@@ -166,7 +168,7 @@ export class ServicesView {
       ),
       make(
         "div", {}, chips([...instance.tags, ...pairs(instance.meta)]),
-        maintenanceNotices(instance.checks), checkCards(instance.checks, `${instance.node}/${instance.id}`, failure),
+        maintenanceNotices(instance.checks), checkCards(instance.checks, `${instance.node_id}/${instance.id}`, failure),
       ),
     );
   }
@@ -206,12 +208,6 @@ function remarkOn(verdict) {
   if (!requiredTags.length) return null;
   const standby = state === "passing" && counts.critical ? " The critical instances are on standby for another role." : "";
   return hint(`Required tags: ${requiredTags.join(", ")}.${standby}`);
-}
-
-/** Return whether every word of the search occurs in one of the texts. */
-function matches(texts) {
-  const text = texts.join(" ").toLowerCase();
-  return param("q").toLowerCase().split(/\s+/).every((word) => text.includes(word));
 }
 
 const rank = ({ state }) => [...SERVICE_STATES, NOT_COUNTED].indexOf(state);
