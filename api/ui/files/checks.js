@@ -7,6 +7,9 @@ import { localizeTimes, timestamp } from "./time.js";
 const MEMBER_CHECK_ID = "serfHealth";
 /** The evidence for a member that has not responded since this node started. */
 const MISSING = "missing";
+/** The bytes of a check's output that its node shares: OUTPUT_SIZE_MAX in protocol/catalog/bounds.py. */
+const OUTPUT_SIZE_MAX = 512;
+const CHARACTER_SIZE_MAX = 4;
 
 /** From the most to the least urgent. */
 export const HEALTH = ["critical", "warning", "maintenance", "passing"];
@@ -51,8 +54,8 @@ export function failureOf(member, explanation, isUnconfirmed) {
 }
 
 /**
- * Return a card for each check other than maintenance. Passing checks come last, in a disclosure named `key`.
- * `failure` is the result of `failureOf` for their member.
+ * Return a card for each check other than maintenance. Passing checks come last, in a disclosure.
+ * `key` identifies their owner across redraws, and `failure` is the result of `failureOf` for their member.
  */
 export function checkCards(checks, key, failure) {
   const sorted = checks.filter((check) => !isMaintenance(check))
@@ -62,15 +65,15 @@ export function checkCards(checks, key, failure) {
   // A failed member's checks keep their last results.
   const passing = sorted.slice(failing.length).map((check) => (failure ? { ...check, status: "unknown" } : check));
   const title = failure ? `${counted(passing.length, "check")} with no current result` : counted(passing.length, "passing check");
-  return make("div", { class: "checks" }, failing.length ? cards(failing, failure) : null, passing.length ? make(
-    "details", {}, make("summary", { "data-key": key }, title), cards(passing),
+  return make("div", { class: "checks" }, failing.length ? cards(failing, key, failure) : null, passing.length ? make(
+    "details", {}, make("summary", { "data-key": key }, title), cards(passing, key),
   ) : null);
 }
 
-function cards(checks, failure) {
+function cards(checks, key, failure) {
   return make("ul", { class: "checks" }, checks.map((check) => make(
     "li", { class: "check", "data-status": check.status },
-    check.id === MEMBER_CHECK_ID ? memberCheck(check, failure) : ordinaryCheck(check),
+    check.id === MEMBER_CHECK_ID ? memberCheck(check, failure) : ordinaryCheck(check, `${key}/${check.id}`),
   )));
 }
 
@@ -81,13 +84,20 @@ function memberCheck(check, failure) {
   return [heading("Member status", check.status), make("div", { class: "when" }, failure.when), make("div", { class: "hint why" }, failure.why)];
 }
 
-function ordinaryCheck(check) {
+function ordinaryCheck(check, key) {
   return [
     heading(check.name, check.status),
     make("div", { class: "hint" }, [check.service_id ? `Service ${check.service_id}` : "Node check", check.kind.toUpperCase(), check.id].filter(Boolean).join(" · ")),
     check.notes ? make("div", {}, check.notes) : null,
-    check.output ? make("pre", { tabindex: "0" }, check.output.trimEnd()) : make("pre", { class: "soft" }, "No output"),
+    check.output ? make("pre", { tabindex: "0", "data-key": key }, check.output.trimEnd()) : make("pre", { class: "soft" }, "No output"),
+    mayBeTruncated(check.output) ? make("div", { class: "hint truncated" }, `The output may be cut off: nodes share only its first ${OUTPUT_SIZE_MAX} bytes.`) : null,
   ];
+}
+
+/** A node truncates between characters, and sends no mark. Longer output is this node's own, which says if it was cut. */
+function mayBeTruncated(output) {
+  const room = OUTPUT_SIZE_MAX - new TextEncoder().encode(output).length;
+  return room >= 0 && room < CHARACTER_SIZE_MAX;
 }
 
 /** Return an instance's address with its port. */

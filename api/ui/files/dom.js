@@ -1,5 +1,17 @@
 // DOM helpers. Strings are always inserted as text nodes, because names and tags are untrusted.
 
+/** The attributes whose values are shown to the user. */
+const LABELS = ["title", "aria-label"];
+
+/**
+ * Spell out the bidirectional controls in a text, as the command line does. U+202E in a name would otherwise reverse
+ * the rest of the line. `make`, `draw` and `redraw` do this to all their text. Anything but a string is returned as it is.
+ */
+export function escapeBidi(text) {
+  if (typeof text !== "string") return text;
+  return text.replace(/\p{Bidi_Control}/gu, (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
 /** Create an element with attributes, listeners (such as `onclick`) and children, which are elements or text. */
 export function make(name, attributes = {}, ...children) {
   return fill(document.createElement(name), attributes, children);
@@ -14,9 +26,10 @@ function fill(element, attributes, children) {
   for (const [key, value] of Object.entries(attributes)) {
     if (value === undefined || value === null || value === false) continue;
     if (key.startsWith("on")) element.addEventListener(key.slice(2), value);
+    else if (LABELS.includes(key)) element.setAttribute(key, escapeBidi(value));
     else element.setAttribute(key, value === true ? "" : value);
   }
-  element.append(...children.flat().filter((child) => child !== null && child !== undefined));
+  element.append(...children.flat().filter((child) => child !== null && child !== undefined).map(escapeBidi));
   return element;
 }
 
@@ -24,7 +37,7 @@ const drawn = new WeakMap();
 
 /**
  * Replace an element's children only if their data has changed, so that a refresh keeps the selection and focus.
- * Disclosures with a `data-key` stay open.
+ * Disclosures with a `data-key` stay open, and a `pre` with one keeps its scroll position and selection.
  */
 export function redraw(element, data, build) {
   const key = JSON.stringify(data);
@@ -34,9 +47,31 @@ export function redraw(element, data, build) {
   const identity = ["data-key", "href"].find((name) => focused?.hasAttribute(name));
   const successor = (old, name) => element.querySelector(`[${name}="${CSS.escape(old.getAttribute(name))}"]`);
   const opened = element.querySelectorAll("[open] > summary[data-key]");
-  element.replaceChildren(...build().flat().filter(Boolean));
+  const outputs = [...element.querySelectorAll("pre[data-key]")].map((old) => ({ old, top: old.scrollTop, selected: selectionIn(old) }));
+  element.replaceChildren(...build().flat().filter(Boolean).map(escapeBidi));
   for (const summary of opened) successor(summary, "data-key")?.parentElement.setAttribute("open", "");
   if (identity) successor(focused, identity)?.focus({ preventScroll: true });
+  for (const { old, top, selected } of outputs) {
+    const output = (top || selected) && successor(old, "data-key");
+    if (!output) continue;
+    output.scrollTop = top;
+    if (selected) reselect(output, selected);
+  }
+}
+
+/** Return the `start` and the `text` of a selection that begins in an element with one text node, or null. */
+function selectionIn({ firstChild: node }) {
+  const range = getSelection().rangeCount ? getSelection().getRangeAt(0) : null;
+  if (!range || range.collapsed || range.startContainer !== node) return null;
+  const end = range.endContainer === node ? range.endOffset : node.length;
+  return { start: range.startOffset, text: node.data.slice(range.startOffset, end) };
+}
+
+/** Select the occurrence of a text that is nearest to its old position, or that position itself if the text is gone. */
+function reselect({ firstChild: node }, { start, text }) {
+  const found = [node.data.lastIndexOf(text, start), node.data.indexOf(text, start)].filter((index) => index >= 0);
+  const [nearest = start] = found.sort((one, other) => Math.abs(one - start) - Math.abs(other - start));
+  getSelection().setBaseAndExtent(node, Math.min(nearest, node.length), node, Math.min(nearest + text.length, node.length));
 }
 
 /** Show a status with its color and shape. */
