@@ -55,6 +55,8 @@ class ServicesAnswer(TypedDict):
     """All datacenters in lowercase, beginning with this node's."""
     problems: Sequence[ServiceProblemAnswer]
     """By name and datacenter."""
+    dns_only_passing: NotRequired[bool]
+    """This node's setting. With it, a service that has nothing but warnings is `down`."""
     partial: NotRequired[bool]
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 

@@ -2,8 +2,10 @@
 
 from collections.abc import Callable
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, cast
 
+from shoal.api.answers.journal import JournalEntryAnswer
+from shoal.api.answers.journal_summary import summarize_entry
 from shoal.api.facade.journal import Search
 from shoal.api.facade.moments import format_moment, read_moment
 from shoal.api.facade.tokens import Scope
@@ -35,11 +37,14 @@ def read_search(parameter: Callable[[str], str | None], kinds: list[str]) -> Sea
     return Search(kinds, limit, parameter("name") or "", since, until, cursor)
 
 
-def entry_answer(fields: dict[str, Any]) -> dict[str, Any]:
-    """Return a stored entry as a `JournalEntryAnswer`."""
+def entry_answer(fields: dict[str, Any]) -> JournalEntryAnswer:
+    """Return a stored entry as the API shows it."""
     if "until" in fields:
         fields["until"] = format_moment(fields["until"])
-    return {"time": format_moment(fields.pop("at")), "kind": fields["kind"], "event": fields["event"], **fields}
+    header = {"time": format_moment(fields.pop("at")), "kind": fields["kind"], "event": fields["event"]}
+    entry = cast(JournalEntryAnswer, header | fields)
+    entry["summary"] = summarize_entry(entry)
+    return entry
 
 
 def _parse_number(text: str) -> int | None:

@@ -211,6 +211,7 @@ def list_services(facade: Facade) -> Steps[Fields]:
         "services": JsonList(services) if services else NO_SERVICES,
         "datacenters": datacenters,
         "problems": JsonList(problems),
+        "dns_only_passing": facade.config.dns_only_passing,
     }
 
 

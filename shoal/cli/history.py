@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 
 import click
 
+from shoal.api.answers.journal_summary import summarize_entry
 from shoal.api.native.answers import JournalAnswer, JournalEntryAnswer
 from shoal.cli.completion import complete_members
 from shoal.cli.output import STATUS_STYLES, UNKNOWN, format_duration, print_json, print_text, read_time
@@ -123,33 +124,13 @@ def _print_entries(entries: Sequence[JournalEntryAnswer], *, shows_all_evidence:
 
 
 def _describe(entry: JournalEntryAnswer) -> str:
-    name = entry["name"]
-    text = entry["text"]
-    if entry["kind"] == "service" and entry.get("id", name) != name:
-        name += f" ({entry['id']})"
-    if "maintenance" in (entry.get("status"), entry.get("previous")):
-        name = "maintenance"
-    if "service_id" in entry:
-        name += f" of {entry['service_id']}"
-    if "node" in entry:
-        name += f" on {entry['node']}"
-        if "datacenter" in entry:
-            name += f" in {entry['datacenter']}"
-    if "reason" in entry:
-        text += f": {entry['reason']}"
-    if "via" in entry:
-        token = (
-            f"token {entry.get('token') or entry['token_id']}"
-            if "token_id" in entry
-            else entry["via"].partition("/<")[0]
-        )
-        text += f" [{token}" + (f" from {entry['address']}]" if "address" in entry else "]")
+    text = summarize_entry(entry)
     start, end = read_time(entry["time"]), read_time(entry.get("until"))
     if start is not None and end is not None and end - start >= 0.01:
         is_same_day = time.localtime(start)[:3] == time.localtime(end)[:3]
         until = _local(entry["until"], "%H:%M:%S" if is_same_day else "%Y-%m-%d %H:%M:%S")
         text += f" [{format_duration(end - start)}, until {until}]"
-    return f"{name} {text}"
+    return text
 
 
 def _local(moment: str, layout: str) -> str:

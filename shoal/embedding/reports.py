@@ -2,11 +2,10 @@
 
 from collections.abc import Mapping
 from functools import partial
-from typing import cast
 
 from shoal.api.facade import Facade
 from shoal.api.facade.moments import format_moment
-from shoal.api.native.answers import JournalAnswer, JournalEntryAnswer, StatusAnswer
+from shoal.api.native.answers import JournalAnswer, StatusAnswer
 from shoal.api.native.reports import SCOPES, entry_answer, read_search
 from shoal.node.arguments import as_texts, invalid
 from shoal.node.runtime.scheduler import run_job
@@ -27,7 +26,7 @@ async def search_journal(facade: Facade, kinds: object, parameters: Mapping[str,
     searched = [kind for kind in SCOPES if wanted & {kind, "all"}]
     page = await facade.journal.search(read_search(texts.get, searched))
     return {
-        "entries": [cast(JournalEntryAnswer, entry_answer(entry)) for entry in page.entries],
+        "entries": [entry_answer(entry) for entry in page.entries],
         "next": None if page.cursor is None else str(page.cursor),
         "kinds": searched,
         "whole_since": format_moment(page.whole_since),

@@ -13,7 +13,7 @@ const REREAD_MS = 60000;
 const EARLIER_S = 86400;
 const EARLIER_MAX = 200;
 
-const NO_CATALOG = { nodes: [], verdicts: [], earlier: [], catalogError: null };
+const NO_CATALOG = { nodes: [], verdicts: [], expectedSince: new Map(), earlier: [], catalogError: null };
 
 export class Journal {
   members = new Feed("member", "agent");
@@ -24,6 +24,10 @@ export class Journal {
   nodes = [];
   /** The node's judgment of the services; see verdicts.js. */
   verdicts = [];
+  /** The node's setting `dns_only_passing`. */
+  isOnlyPassing = false;
+  /** When the expectation for each service was set, by its name in lowercase. */
+  expectedSince = new Map();
   /** The latest entries about instances from before the time range, oldest first. */
   earlier = [];
   /** Why the catalog could not be read, or null. Without it, the journal does not tell the state of any service. */
@@ -56,7 +60,11 @@ async function readCatalog(since) {
   const [{ nodes }, services, { entries }] = await Promise.all(
     ["nodes?detail=true", "services", `journal?${query}`].map((path) => read(`/v1/cluster/${path}`)),
   );
-  return { nodes, verdicts: readVerdicts(services), earlier: entries.map(withTimes).reverse(), catalogError: null };
+  // A node with a partial view does not confirm that there are none.
+  const { expectations } = await read("/v1/cluster/expectations").catch(() => ({ expectations: [] }));
+  const expectedSince = new Map(expectations.map((one) => [one.service, readTime(one.changed_at)]));
+  const earlier = entries.map(withTimes).reverse();
+  return { nodes, verdicts: readVerdicts(services), isOnlyPassing: services.dns_only_passing, expectedSince, earlier, catalogError: null };
 }
 
 const moment = (unixSeconds) => new Date(Math.max(0, unixSeconds) * 1000).toISOString();

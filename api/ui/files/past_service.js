@@ -15,13 +15,16 @@ export class PastService {
   loss = null;
   #instances = new Set();
   #requiredTags;
+  /** The statuses with which DNS returns an instance. */
+  #usableStatuses;
 
   /** `datacenter` is null if its nodes are no longer listed, and the journal does not say where they were. */
-  constructor(key, name, datacenter, requiredTags) {
+  constructor(key, name, datacenter, { requiredTags, isOnlyPassing }) {
     this.key = key;
     this.name = name;
     this.datacenter = datacenter;
     this.#requiredTags = requiredTags.map((tag) => tag.toLowerCase());
+    this.#usableStatuses = isOnlyPassing ? ["passing"] : ["passing", "warning"];
   }
 
   /** Count an instance. It has a `status`, a `node`, `isNodeFailing`, and `tags` if they are known. */
@@ -44,10 +47,10 @@ export class PastService {
     if (!this.#instances.size) return this.loss && "down";
     if (!passing && !warning && !critical && !unreachable) return this.loss ? "down" : "maintenance";
     const outage = unreachable ? "unknown" : "down";
-    if (!passing && !warning) return outage;
+    if (!this.#usableStatuses.some((status) => this.counts[status])) return outage;
     if (!this.#requiredTags.length) return warning || critical || unreachable ? "degraded" : "passing";
 
-    const usable = [...this.#instances].filter(({ status }) => status === "passing" || status === "warning");
+    const usable = [...this.#instances].filter(({ status }) => this.#usableStatuses.includes(status));
     const lacksRole = this.#requiredTags.some((tag) => !usable.some((instance) => hasTag(instance, tag)));
     if (lacksRole) return usable.every(({ tags }) => tags) ? outage : "unknown";
     return warning || unreachable || this.#hasFailureBesidesRoles() ? "degraded" : "passing";

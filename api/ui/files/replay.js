@@ -20,14 +20,16 @@ export class CatalogReplay {
   #services = new Map();
   #datacenters;
   #requiredTags;
+  #isOnlyPassing;
   /** The tags that an instance has from an entry on. The journal has none, so only the latest definition's are known. */
   #tagsAfter = new Map();
 
   /**
    * Reconstruct the catalog before `entries`, which are oldest first, from the present: its `nodes` and `verdicts`,
-   * the `datacenters` by node name, and the names of the members whose failure is `unconfirmed`.
+   * the `datacenters` by node name, the names of the members whose failure is `unconfirmed`, and `isOnlyPassing`.
    */
-  constructor({ nodes, verdicts, datacenters, unconfirmed }, entries) {
+  constructor({ nodes, verdicts, datacenters, unconfirmed, isOnlyPassing }, entries) {
+    this.#isOnlyPassing = isOnlyPassing;
     this.#datacenters = datacenters;
     this.#requiredTags = new Map(verdicts.map((one) => [serviceKey(one.id, one.datacenter), one.requiredTags]));
     for (const { node, service_names: names, service_tags: tags = {}, failing_checks: checks } of nodes) {
@@ -56,7 +58,7 @@ export class CatalogReplay {
     else if (kind === "check") this.#setCheck(node, owner, id, entry.previous);
     else if (kind === "service") {
       this.#tagsAfter.set(entry, this.#node(node).instances.get(id)?.tags);
-      this.#setInstance(node, id, entry.event !== "service-register" && { name, tags: null });
+      this.#setInstance(node, id, entry.event !== "service-register" && { name: entry.service ?? name, tags: null });
     }
   }
 
@@ -72,13 +74,17 @@ export class CatalogReplay {
   service(name, node) {
     const datacenter = this.#datacenters.get(node) ?? null;
     const key = serviceKey(name, datacenter);
-    if (!this.#services.has(key)) this.#services.set(key, new PastService(key, name, datacenter, this.#requiredTags.get(key) ?? []));
+    if (!this.#services.has(key)) {
+      const rules = { requiredTags: this.#requiredTags.get(key) ?? [], isOnlyPassing: this.#isOnlyPassing };
+      this.#services.set(key, new PastService(key, name, datacenter, rules));
+    }
     return this.#services.get(key);
   }
 
-  /** Return the state of a node's own checks, regardless of its member status. */
+  /** Return the state of a node's own checks, regardless of its member status, or null if none is known. */
   nodeHealth(name) {
-    return worst([...this.#node(name).checks.get(NODE) ?? []].filter(([id]) => id !== MEMBER_CHECK).map(([, status]) => status));
+    const checks = [...this.#node(name).checks.get(NODE) ?? []].filter(([id]) => id !== MEMBER_CHECK);
+    return checks.length ? worst(checks.map(([, status]) => status)) : null;
   }
 
   #node(name) {

@@ -46,30 +46,43 @@ export function externalActionDatacenter({ kind, event, text }, own) {
 
 /**
  * Return rows, oldest first. Each has an `event`, its `kind`, a `symbol`, a `subject`, `what` happened, and a `detail`.
- * `locate` returns " in DATACENTER" for a node's name, or an empty string.
+ * An entry's `detail` is the line that `shoal history` prints for it.
  */
-export function describeAll(entries, userEvents, locate) {
-  // A check has the instance ID as its service if it arrives before its service, or is removed along with it.
-  const names = new Map(entries.filter(({ kind }) => kind === "service").map(({ node, id, name }) => [`${node}/${id}`, name]));
+export function describeAll(entries, userEvents) {
+  const instanceEntries = new Map();
+  for (const entry of entries.filter(({ kind }) => kind === "service")) {
+    const key = `${entry.node}/${entry.id}`;
+    if (!instanceEntries.has(key)) instanceEntries.set(key, []);
+    instanceEntries.get(key).push(entry);
+  }
   return [
-    ...entries.map((entry) => describe(entry, names, locate)),
+    ...entries.map((entry) => describe(entry, instanceEntries)),
     ...userEvents.map(describeUserEvent),
   ].sort((one, other) => one.event.at - other.event.at);
 }
 
-function describe(event, serviceNames, locate) {
+/**
+ * Return the name that a check's service had at the time, given the `changes` of its instance, oldest first.
+ * The entry has the instance's ID instead if the check arrived before its service, or was removed along with it.
+ */
+function serviceOf(check, changes = []) {
+  if (check.service !== check.service_id) return check.service;
+  const before = changes.findLast(({ at }) => at <= check.at);
+  const after = changes.find(({ at }) => at > check.at);
+  const isEarly = !before || (before.event === "service-deregister" && check.status);
+  if (!isEarly) return before.name;
+  return after && after.event !== "service-update" ? after.name : check.service;
+}
+
+function describe(event, instanceEntries) {
   const { kind, name, node, status } = event;
   const [symbol, what] = EVENTS[event.event] ?? ["update", event.event.replaceAll("-", " ")];
-  let where = node ? ` on ${node}${locate(node)}` : "";
-  if (kind === "member") where = `${locate(name)}${event.address ? ` at ${event.address}` : ""}`;
-  const row = { event, kind, symbol, subject: name, what, detail: `${kind === "service" ? event.id : name}${where} ${localizeTimes(event.text)}` };
-  if (event.until) row.detail += `. Resumed at ${timestamp(event.end)}, after ${period(event.end - event.at)}`;
-  if (event.reason) row.detail += `: ${event.reason}`;
-  if (kind === "admin" && event.token) row.detail += ` (token ${event.token})`;
+  const row = { event, kind, symbol, subject: name, what, detail: localizeTimes(event.summary) };
+  if (event.end > event.at) row.detail += ` [${period(event.end - event.at)}, until ${timestamp(event.end)}]`;
   if (isLoss(event)) return { ...row, what: "lost" };
   if (kind === "member" && memberStatus(event).after === "unknown") return { ...row, symbol: "unknown", what: "unreachable" };
   if (kind !== "check") return row;
-  row.subject = serviceNames.get(`${node}/${event.service_id}`) || event.service || node;
+  row.subject = serviceOf(event, instanceEntries.get(`${node}/${event.service_id}`)) || node;
   if (isMaintenanceId(event.id)) return { ...row, symbol: status ? "maintenance" : "passing", what: `maintenance ${status ? "began" : "ended"}` };
   return { ...row, symbol: status ?? "left", what: `check ${status ?? "removed"}` };
 }

@@ -8,7 +8,10 @@ import { CatalogReplay } from "./replay.js";
 import { isLoss } from "./rows.js";
 import { NOT_COUNTED, serviceKey } from "./verdicts.js";
 
-/** Return a copy of the journal in which no external node shares its name with a node of another datacenter. */
+/**
+ * Return a copy of the journal in which no external node shares its name with a node of another datacenter.
+ * A renamed item keeps the former name as `ownName`.
+ */
 export function withUniqueNames(journal, cluster) {
   const members = [...cluster.members.values()];
   const memberNames = new Set(members.map((member) => `${member.name}/${datacenterOf(member)}`));
@@ -21,7 +24,7 @@ export function withUniqueNames(journal, cluster) {
   }
   const rename = (item) => {
     const isShared = isLocated(item) && places.get(item.node).size > 1 && !memberNames.has(`${item.node}/${datacenterOf(item)}`);
-    return isShared ? { ...item, node: `${item.node}.${datacenterOf(item)}` } : item;
+    return isShared ? { ...item, ownName: item.node, node: `${item.node}.${datacenterOf(item)}` } : item;
   };
   const catalog = { ...journal.catalog, entries: journal.catalog.entries.map(rename) };
   const feeds = journal.feeds.map((feed) => (feed === journal.catalog ? catalog : feed));
@@ -59,7 +62,7 @@ export function serviceLanes(rows, { journal, cluster, datacenters }, range) {
   const lanes = new ServiceLanes(range, journal.verdicts);
   const failed = [...cluster.members.values()].filter((member) => member.status === "failed");
   const unconfirmed = new Set(failed.filter((member) => cluster.isUnconfirmed(member)).map((member) => member.name));
-  const present = { nodes: journal.nodes, verdicts: journal.verdicts, datacenters, unconfirmed };
+  const present = { nodes: journal.nodes, verdicts: journal.verdicts, isOnlyPassing: journal.isOnlyPassing, datacenters, unconfirmed };
   const nodeLane = (node, row) => Object.assign(lanes.add(`node/${node}`, `${node} (node)`, row), { node, datacenter: datacenters.get(node) });
   const known = rows.filter(({ event }) => event.at >= range.wholeSince);
   const entries = known.map(({ event }) => event);
@@ -82,11 +85,13 @@ export function serviceLanes(rows, { journal, cluster, datacenters }, range) {
     const { event } = row;
     if (index === resumed) rewind(index, event.at);
     for (const service of new Set(catalog.apply(event))) lanes.show(service, event.at);
-    if (row.kind === "service") lanes.laneOf(catalog.service(row.subject, event.node), row).marks.push(row);
-    else if (row.kind === "check" && event.service_id) lanes.laneOf(catalog.service(row.subject, event.node), row);
+    if (row.kind === "service") {
+      const names = [event.name, event.service].filter(Boolean); // a renamed instance concerns both services
+      for (const name of names) lanes.laneOf(catalog.service(name, event.node), row).marks.push(row);
+    } else if (row.kind === "check" && event.service_id) lanes.laneOf(catalog.service(row.subject, event.node), row);
     else if (row.kind === "check") lanes.setStatus(nodeLane(event.node, row), catalog.nodeHealth(event.node), event.at, row.detail);
   });
-  lanes.conclude(catalog.services, failed, journal.readAt);
+  lanes.conclude(catalog.services, journal);
   return lanes.list(false);
 }
 
@@ -125,22 +130,35 @@ class ServiceLanes extends Lanes {
     else this.setStatus(lane, state, at, service.isLost ? `Lost on ${service.loss.node}: ${service.loss.reason}` : describeCounts(service.counts));
   }
 
-  /** Give the node's verdicts the last word. `services` are the result of the replay, and `failed` are members. */
-  conclude(services, failed, readAt) {
-    const lastFailures = new Map(failed.toSorted((one, other) => one.since - other.since).map((member) => [datacenterOf(member), member.since]));
+  /**
+   * Give the node's verdicts the last word. `services` are the result of the replay.
+   * A verdict that the replay does not reach is drawn from the time it was read, unless the node knows its start.
+   */
+  conclude(services, { expectedSince, readAt }) {
     for (const [key, verdict] of this.#verdicts) {
       const lane = this.laneOf({ ...verdict, key });
       const state = verdict.state === NOT_COUNTED ? undefined : verdict.state;
-      const lastChange = lane.open?.from ?? lane.bars.at(-1)?.to ?? this.#range.wholeSince;
       if (verdict.lostAt) lane.loss = verdict;
       if (lane.open?.status === state) continue;
-      // A problem that the journal cannot explain began with a loss or a failure. Good health is certain only now.
-      const from = verdict.summary ? verdict.lostAt ?? lastFailures.get(verdict.datacenter) ?? lastChange : readAt;
-      this.setStatus(lane, state, Math.max(from, lastChange), summaryText(verdict.summary));
+      const from = verdict.lostAt ?? this.#missingSince(verdict, services, expectedSince.get(verdict.id)) ?? readAt;
+      this.setStatus(lane, state, Math.max(from, this.#lastChange(lane)), summaryText(verdict.summary));
     }
     for (const service of services.filter(({ key, isLost }) => isLost && !this.#verdicts.has(key))) {
       const lane = this.laneOf(service);
       this.setStatus(lane, "unknown", lane.open.from, "It was lost, and has been retired since. The journal does not record when.");
     }
+  }
+
+  /** Return since when a service has been expected without having an instance anywhere, or null if that is not its state. */
+  #missingSince({ id, state }, services, expectedSince) {
+    const namesakes = services.filter(({ name }) => name.toLowerCase() === id);
+    if (!expectedSince || state !== "down" || namesakes.some((service) => service.state)) return null;
+    const from = Math.max(expectedSince, ...namesakes.map((service) => this.#lastChange(this.laneOf(service))));
+    // Its last instance may have gone at any time before the range, because those entries are not loaded.
+    return from < this.#range.since ? this.#range.wholeSince : from;
+  }
+
+  #lastChange(lane) {
+    return lane.open?.from ?? lane.bars.at(-1)?.to ?? this.#range.wholeSince;
   }
 }

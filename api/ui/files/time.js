@@ -5,6 +5,12 @@ export function readTime(moment) {
   return Date.parse(moment) / 1000;
 }
 
+/** Parse an ISO 8601 time from a URL, or return NaN. `Date.parse` alone finds a date in almost any text with a number. */
+export function readTimeParam(text) {
+  const moment = text.replace(/(?<=:[\d.]+) (?=\d\d:\d\d$)/, "+"); // a URL's query turns the offset's plus into a space
+  return /^\d{4}-\d\d-\d\d([T ]\d\d:\d\d.*)?$/i.test(moment) ? readTime(moment) : NaN;
+}
+
 /** Return how many seconds the local time zone is ahead of UTC at a given time. */
 export function zoneOffset(unixSeconds) {
   return -60 * new Date(unixSeconds * 1000).getTimezoneOffset();

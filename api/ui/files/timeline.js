@@ -9,8 +9,9 @@ import { lossNotice } from "./loss.js";
 import { prose } from "./prose.js";
 import { describeAll, externalActionDatacenter } from "./rows.js";
 import { timeTicks } from "./scales.js";
+import { matchesWords } from "./search.js";
 import { externalNodeOf, nodeDatacenters, serviceLanes, withUniqueNames } from "./service_lanes.js";
-import { localizeTimes, readTime, timestamp } from "./time.js";
+import { localizeTimes, readTimeParam, timestamp } from "./time.js";
 
 const RANGES = {
   "1m": [60, "1 minute"], "5m": [300, "5 minutes"], "15m": [900, "15 minutes"], "1h": [3600, "1 hour"],
@@ -57,8 +58,8 @@ export class TimelineView {
     type: "search", "aria-label": "Filter events", placeholder: "Filter by member, service or event",
     oninput: (event) => setParams({ q: event.target.value }),
   });
-  #kind = select("kind", "Event kind", Object.entries(KINDS));
-  #range = select("range", "Time range", Object.entries(RANGES).map(([key, [, label]]) => [key, label]));
+  #kind = select("kind", "Event kind", Object.entries(KINDS), (kind) => setParams({ kind }));
+  #range = select("range", "Time range", Object.entries(RANGES).map(([key, [, label]]) => [key, label]), zoom);
   #earlier = make("button", { id: "timeline-earlier", class: "offer", onclick: () => this.#shift(-1) }, "Earlier");
   #later = make("button", { class: "offer", onclick: () => this.#shift(1) }, "Later");
   #now = make("button", { class: "offer", onclick: () => setParams({ until: null }, { push: true }) }, "Now");
@@ -119,24 +120,34 @@ export class TimelineView {
 
   #shift(direction) {
     const { since, until } = timeRange();
-    setParams({ until: untilParam(until + direction * (until - since)) }, { push: true });
+    const end = until + direction * (until - since);
+    setParams({ until: end < Date.now() / 1000 ? untilParam(end) : null }, { push: true });
   }
 
   #draw() {
     const journal = withUniqueNames(this.#journal, this.#cluster);
     const kind = this.#kind.value = Object.hasOwn(KINDS, param("kind")) ? param("kind") : "";
     if (this.#search.value !== param("q")) this.#search.value = param("q");
-    const query = param("q").trim().toLowerCase();
+    const query = param("q").trim();
     const cluster = this.#cluster;
     const datacenters = nodeDatacenters(journal, cluster);
     const hasSeveral = new Set(datacenters.values()).size > 1;
     const where = (datacenter) => (hasSeveral && datacenter ? ` in ${datacenter}` : "");
-    const all = describeAll(journal.feeds.flatMap((feed) => feed.entries), cluster.userEvents, (node) => where(datacenters.get(node)));
+    const all = describeAll(journal.feeds.flatMap((feed) => feed.entries), cluster.userEvents);
     const failure = cluster.error?.explanation ?? this.#error;
-    const { name, since, until, isLive } = timeRange(all.at(-1)?.event.at);
+    const { name, since, until: end, present, isLive, problem } = timeRange(all.at(-1)?.event.at);
+    // The range around a recent event ends in the future, where nothing is drawn.
+    const until = Math.min(end, present);
     this.#range.value = name;
-    this.#later.disabled = this.#now.disabled = isLive;
-    this.#drawNote(since, until, kind);
+    this.#now.disabled = isLive && !problem;
+    this.#later.disabled = end >= present;
+    this.#note.hidden = !!problem;
+    if (problem) {
+      this.#chart.hidden = true;
+      redraw(this.#list, problem, () => [unknownNotice("This time range cannot be shown", problem)]);
+      return;
+    }
+    this.#drawNote(since, end, kind);
     if (since < this.#loadedSince) {
       this.#chart.hidden = true;
       redraw(this.#list, failure, () => [failure ? unknownNotice("The history is unknown", prose(failure)) : make("p", { class: "chart-empty" }, "Loading…")]);
@@ -144,9 +155,10 @@ export class TimelineView {
     }
 
     const isInRange = ({ event }) => (event.end ?? event.at) >= since && event.at <= until;
-    const matches = (row) => isInRange(row) && (!kind || row.kind === kind)
-      && `${row.subject} ${row.what} ${row.detail}`.toLowerCase().includes(query);
-    const isShown = (lane) => (!kind && `${lane.name}${lane.where}`.toLowerCase().includes(query)) || lane.rows.some(matches);
+    const whereOf = ({ kind: rowKind, event }) => where(datacenters.get(rowKind === "member" ? event.name : event.node));
+    const textsOf = (row) => [row.subject, whereOf(row), row.what, row.detail, row.event.id, row.event.address];
+    const matches = (row) => isInRange(row) && (!kind || row.kind === kind) && matchesWords(query, textsOf(row));
+    const isShown = (lane) => (!kind && matchesWords(query, [lane.name, lane.where])) || lane.rows.some(matches);
     const gaps = all.filter((row) => row.event.until && isInRange(row))
       .map(({ event, subject, what }) => ({ from: event.at, to: event.end, label: `${subject} ${what}`, text: `${subject} was ${what} from ${timestamp(event.at)} to ${timestamp(event.end)}` }));
     if (failure && journal.readAt < until) {
@@ -166,9 +178,9 @@ export class TimelineView {
 
     const focused = this.#chart.contains(document.activeElement) && document.activeElement.dataset.key;
     this.#chart.hidden = !groups.length;
-    this.#drawChart(groups, since, until);
+    this.#drawChart(groups, since, until, end);
     const isUnrecorded = members.gaps.some(({ from, to }) => from <= since && to >= until);
-    this.#drawList(all.filter(matches), query || kind, isUnrecorded, datacenters);
+    this.#drawList(all.filter(matches), query || kind, isUnrecorded, datacenters, whereOf);
     if (focused) this.#chart.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
   }
 
@@ -189,18 +201,20 @@ export class TimelineView {
     this.#note.lastChild.hidden = !actions.isDenied || !["", "admin"].includes(kind);
   }
 
-  #drawChart(groups, since, until) {
-    const percent = (time) => (100 * (Math.min(Math.max(time, since), until) - since)) / (until - since);
+  /** The axis goes on to `end`, and the lanes stop at `until`. */
+  #drawChart(groups, since, until, end) {
+    const position = (time) => (100 * (time - since)) / (end - since);
+    const percent = (time) => position(Math.min(Math.max(time, since), until));
     const trackPx = this.#chart.clientWidth * TRACK_SHARE;
-    const ticks = timeTicks(since, until, trackPx / TICK_SPACING_PX);
+    const ticks = timeTicks(since, end, trackPx / TICK_SPACING_PX);
     const gapLabel = ({ from, to, label }) => ((percent(to) - percent(from)) / 100 * trackPx < label.length * CHARACTER_PX ? null : draw(
       "text", { class: "gap-label", x: `${(percent(from) + percent(to)) / 2}%`, y: 14 }, label,
     ));
-    const grid = () => ticks.map(({ at }) => draw("line", { class: "grid", x1: `${percent(at)}%`, x2: `${percent(at)}%`, y2: "100%" }));
+    const grid = () => ticks.map(({ at }) => draw("line", { class: "grid", x1: `${position(at)}%`, x2: `${position(at)}%`, y2: "100%" }));
     this.#chart.replaceChildren(
       make("div", { class: "lane lane-axis" }, make("span", {}, "Local time"), draw(
         "svg", { height: LANE_PX, "aria-hidden": "true" },
-        ticks.map(({ at, label }) => draw("text", { class: "tick", x: `${percent(at)}%`, y: 17 }, label)),
+        ticks.map(({ at, label }) => draw("text", { class: "tick", x: `${position(at)}%`, y: 17 }, label)),
       )),
       ...groups.flatMap(({ title, lanes, gaps }) => [
         make(
@@ -216,9 +230,9 @@ export class TimelineView {
     );
   }
 
-  #drawList(rows, isFiltered, isUnrecorded, datacenters) {
+  #drawList(rows, isFiltered, isUnrecorded, datacenters, whereOf) {
     const nothing = isUnrecorded ? statusMark("unknown", "There is no history for this time range.") : `No ${isFiltered ? "matching " : ""}events in this time range.`;
-    const shown = rows.slice(-ROWS_MAX).reverse().map((row) => ({ ...row, externalId: this.#externalNodeIn(row, datacenters)?.id }));
+    const shown = rows.slice(-ROWS_MAX).reverse().map((row) => ({ ...row, where: whereOf(row), externalId: this.#externalNodeIn(row, datacenters)?.id }));
     redraw(this.#list, [shown, rows.length, location.hash, isUnrecorded], () => [rows.length ? make(
       "table", {},
       rows.length > ROWS_MAX ? make("caption", {}, `The latest ${counted(rows.length, ROWS_MAX)} events. Filter or change the time range to see others.`) : null,
@@ -236,17 +250,35 @@ export class TimelineView {
   }
 }
 
-/** Return the time range in the URL. A live one reaches the `latest` event, since the node's clock may be ahead. */
+/**
+ * Return the time range in the URL. If it cannot be shown, `problem` says why.
+ * The `present` reaches the `latest` event, since the node's clock may be ahead.
+ */
 function timeRange(latest = 0) {
   const name = Object.hasOwn(RANGES, param("range")) ? param("range") : DEFAULT_RANGE;
-  const end = readTime(param("until"));
-  const isLive = !(end > 0 && end < Date.now() / 1000);
-  const until = isLive ? Math.max(Date.now() / 1000, latest) : end;
-  return { name, since: until - RANGES[name][0], until, isLive };
+  const present = Math.max(Date.now() / 1000, latest);
+  const end = readTimeParam(param("until"));
+  const isLive = !(end > 0);
+  const until = isLive ? present : end;
+  const since = until - RANGES[name][0];
+  let problem = "";
+  if (isLive && param("until")) problem = `The link has until=${param("until")}, but needs a time such as 2026-11-21T03:00:00Z.`;
+  else if (since > present) problem = `It begins in the future, at ${timestamp(since)}.`;
+  return { name, since, until, present, isLive, problem };
+}
+
+/** Change the length of the time range. A live one stays live, and any other keeps its middle. */
+function zoom(range) {
+  const { since, until, isLive } = timeRange();
+  setParams(isLive ? { range } : rangeAround((since + until) / 2, range));
+}
+
+function rangeAround(time, range) {
+  return { range, until: untilParam(time + RANGES[range][0] / 2) };
 }
 
 function untilParam(time) {
-  return time < Date.now() / 1000 ? new Date(time * 1000).toISOString().replace(/\.\d+/, "") : null;
+  return new Date(time * 1000).toISOString().replace(/\.\d+/, "");
 }
 
 function timelineLink(changes) {
@@ -255,11 +287,12 @@ function timelineLink(changes) {
 
 function eventRow(row) {
   const { at, evidence } = row.event;
-  const around = timelineLink({ range: DEFAULT_RANGE, until: untilParam(at + RANGES[DEFAULT_RANGE][0] / 2) });
+  const around = timelineLink(rangeAround(at, DEFAULT_RANGE));
   return make(
     "tr", { "data-kind": row.kind },
     make("td", {}, make("a", { href: around, title: "Show the minutes around this event" }, timestamp(at))),
-    make("td", { title: row.subject }, row.subject), make("td", { title: row.what }, symbol(row.symbol), row.what),
+    make("td", { title: row.subject + row.where }, row.subject, row.where ? make("span", { class: "soft" }, row.where) : null),
+    make("td", { title: row.what }, symbol(row.symbol), row.what),
     make("td", {}, evidence?.length ? make(
       "details", {}, make("summary", { "data-key": `${at} ${row.subject}` }, row.detail),
       make("ul", {}, evidence.map((line) => make("li", {}, localizeTimes(line)))),
@@ -271,14 +304,14 @@ function eventRow(row) {
 function rowDetail({ kind, event, detail, externalId }) {
   if (kind === "agent") return prose(detail, [event.name]);
   if (!externalId) return detail;
-  const name = event.node || event.name;
+  const name = event.ownName ?? event.node ?? event.name;
   const start = event.node ? detail.indexOf(` on ${name}`) + " on ".length : 0;
   return [detail.slice(0, start), make("a", { href: timelineLink({ member: externalId }) }, name), detail.slice(start + name.length)];
 }
 
-function select(name, label, options) {
+function select(name, label, options, choose) {
   return make(
-    "select", { id: `timeline-${name}`, "aria-label": label, onchange: (event) => setParams({ [name]: event.target.value }) },
+    "select", { id: `timeline-${name}`, "aria-label": label, onchange: (event) => choose(event.target.value) },
     options.map(([value, text]) => make("option", { value }, text)),
   );
 }

@@ -73,6 +73,16 @@ async def test_check_transitions_are_found_by_service():
     assert found == [("service", "n2", None), ("check", "n2", "passing"), ("check", "n2", "critical")]
 
 
+async def test_renamed_instance_is_found_by_both_names():
+    view = MemoryNode()
+    for name in ("blue", "green"):
+        view.add_remote("n2", remote_service("app", name))
+        report_changes(view)
+    summaries = ["blue (app) on n2 was registered", "green (app) on n2 was renamed from blue"]
+    assert [one["summary"] for one in await entries(view, "name=blue")] == summaries
+    assert [one["summary"] for one in await entries(view, "name=green")] == summaries[1:]
+
+
 async def test_pages_neither_skip_nor_repeat_while_entries_arrive():
     view = MemoryNode(9)
     app, expected, found, cursor = make_app(view), await entries(view), [], ""

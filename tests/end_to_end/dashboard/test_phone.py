@@ -14,8 +14,8 @@ pytestmark = [
     pytest.mark.end_to_end,
     pytest.mark.long,
     pytest.mark.skipif(CHROMIUM is None, reason="there is no Chromium: apt-get install chromium"),
-    pytest.mark.parametrize("width", [360, 390]),
 ]
+in_portrait = pytest.mark.parametrize("width", [360, 390])
 
 SERVICE = "payments-ledger-postgres"
 SCROLLS_SIDEWAYS = """[...document.querySelectorAll('html, body *:not(input, pre, svg, svg *)')]
@@ -47,6 +47,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         cluster.take_down()
 
 
+@in_portrait
 def test_every_tab_is_on_screen(page: Page, cluster: Cluster, width: int) -> None:
     page.open(f"{cluster.seed.url}/ui/", width=width)
     tabs = ["Overview", "Members", "Services", "Timeline", "Latency", "Security"]
@@ -54,6 +55,7 @@ def test_every_tab_is_on_screen(page: Page, cluster: Cluster, width: int) -> Non
     assert page.evaluate(READABLE % "a[href='/docs']") == ["API"]
 
 
+@in_portrait
 def test_no_view_scrolls_sideways(page: Page, cluster: Cluster, width: int) -> None:
     for fragment, ready in [
         ("overview", ".finding"),
@@ -70,6 +72,7 @@ def test_no_view_scrolls_sideways(page: Page, cluster: Cluster, width: int) -> N
         assert page.evaluate(SCROLLS_SIDEWAYS) == [], fragment
 
 
+@in_portrait
 @pytest.mark.parametrize(
     ("tab", "selector", "texts"),
     [
@@ -83,3 +86,11 @@ def test_datacenter_is_readable(page, cluster, width, tab, selector, texts):
     page.open(f"{cluster.seed.url}/ui/#{tab}", width=width)
     expect(page, "#verdict .critical", ["critical: 1 problem"])
     page.wait(f"{READABLE % selector}.join() === {','.join(texts)!r}")
+
+
+@pytest.mark.parametrize(("width", "height"), [(844, 390), (667, 375)])
+def test_events_are_readable_in_landscape(page: Page, cluster: Cluster, width: int, height: int) -> None:
+    page.open(f"{cluster.seed.url}/ui/#timeline", width=width, height=height)
+    page.wait("!!document.querySelector('.event-list tr[data-kind]')")
+    page.evaluate("document.querySelector('.event-list').scrollIntoView()")
+    page.wait(f"{READABLE % '.event-list td:first-child'}.length >= 3")
