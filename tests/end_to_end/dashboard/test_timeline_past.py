@@ -95,7 +95,7 @@ def test_external_node_has_a_bar_only_while_it_exists(page: Page, agent: AgentPr
 
 
 def test_renamed_instance_keeps_its_past(page: Page, agent: AgentProcess) -> None:
-    open_timeline(page, agent, "q=app+warning")
+    open_timeline(page, agent, "kind=check&q=blue")
     expect(page, SUBJECTS, ["blue"])
 
     # Begin the range between the registration and the rename.
@@ -117,7 +117,7 @@ def test_search_matches_words_and_instances(page: Page, agent: AgentProcess, sea
 
 
 def test_link_to_a_recent_event_keeps_its_range(page: Page, agent: AgentProcess) -> None:
-    open_timeline(page, agent, "q=pg+critical")
+    open_timeline(page, agent, "q=reported")
     click(page, ".event-list td a")
     page.wait("location.hash.includes('until')")
     shown, link = page.evaluate(RANGE), page.evaluate("location.hash")
