@@ -34,7 +34,7 @@ POLL_S = 0.05
 
 
 class Page:
-    """The one page of a browser."""
+    """The selected tab of a browser."""
 
     def __init__(self, reading: int, writing: int) -> None:
         self._reading, self._writing = reading, writing
@@ -47,10 +47,37 @@ class Page:
 
     def start(self) -> None:
         """Attach to a new page, and note what it logs and requests."""
-        target = self.call("Target.createTarget", url="about:blank")["targetId"]
+        self._add_tab(is_window=False)
+
+    def _add_tab(self, *, is_window: bool) -> str:
+        """Open and select a tab, and return its target ID."""
+        self._session = ""
+        target: str = self.call("Target.createTarget", url="about:blank", newWindow=is_window)["targetId"]
         self._session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         for domain in ("Page", "Runtime", "Log", "Network"):
             self.call(f"{domain}.enable")
+        return target
+
+    @contextmanager
+    def new_tab(self, *, is_window: bool = False) -> Iterator[None]:
+        """Select a new tab for as long as the block lasts. It hides the previous one, unless it has its own window."""
+        previous = self._session
+        target = self._add_tab(is_window=is_window)
+        try:
+            yield
+        finally:
+            self._session = ""
+            self.call("Target.closeTarget", targetId=target)
+            self._session = previous
+
+    @property
+    def tab(self) -> str:
+        """The selected tab, which all calls go to. Selecting a tab does not bring it to the front."""
+        return self._session
+
+    @tab.setter
+    def tab(self, tab: str) -> None:
+        self._session = tab
 
     def call(self, method: str, **parameters: object) -> Any:
         """Call a method of the protocol, and return its result.

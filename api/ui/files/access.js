@@ -2,6 +2,8 @@
 
 import { change, read } from "./api.js";
 import { badge, make, redraw, statusMark, table, terms } from "./dom.js";
+import { LOOKUPS_MAX, readRevoked, reinstatement } from "./former.js";
+import { link } from "./location.js";
 import { prose } from "./prose.js";
 import { localizeTimes } from "./time.js";
 
@@ -21,14 +23,16 @@ export class AccessView {
   #parts = make("div");
   #status;
   #cluster;
+  #former;
   #changes;
   #logIn;
 
-  /** `logIn` prompts for a token and resolves when the prompt closes. */
-  constructor(place, cluster, status, changes, logIn) {
+  /** `logIn` prompts for an admin token and resolves when the prompt closes. */
+  constructor(place, cluster, status, former, changes, logIn) {
     place.append(make("div", { class: "scroll" }, this.#protections, this.#parts));
     this.#status = status;
     this.#cluster = cluster;
+    this.#former = former;
     this.#changes = changes;
     this.#logIn = logIn;
   }
@@ -36,9 +40,9 @@ export class AccessView {
   async render() {
     this.showProtections();
     const parts = await Promise.all([
-      this.#part("Cluster keys", "/v1/cluster/keys", (answer) => [showKeys(answer), this.#offerRotation()]),
-      this.#part("Revoked members", "/v1/cluster/revocations", (answer) => this.#showRevocations(answer)),
-      this.#part("License", "/v1/cluster/license", showLicense),
+      this.#part("Cluster keys", () => read("/v1/cluster/keys").then(showKeys), this.#offerRotation()),
+      this.#part("Revoked members", () => this.#listRevoked()),
+      this.#part("License", () => read("/v1/cluster/license").then(showLicense)),
     ]);
     this.#parts.replaceChildren(...parts);
   }
@@ -51,36 +55,40 @@ export class AccessView {
     ]);
   }
 
-  async #part(title, path, show) {
-    const response = this.#cluster.isStale ? Promise.reject(this.#cluster.error) : read(path);
-    const shown = await response.then(show, (error) => this.#refusal(error));
-    return make("div", { class: "part" }, make("h2", {}, title), shown);
+  async #part(title, load, action = null) {
+    const response = this.#cluster.isStale ? Promise.reject(this.#cluster.error) : load();
+    const shown = await response.catch((error) => this.#refusal(error));
+    return make("div", { class: "part" }, make("h2", {}, title), shown, this.#cluster.isStale ? null : action);
   }
 
   #offerRotation() {
     return make("p", {}, this.#changes.offer({
       title: "Rotate the cluster key", name: this.#cluster.shortId,
       effect: "A new key is sent to all members, and the old keys are retired. Members that are down receive it when they return. Revoked nodes do not receive it.",
+      signed: [["", "shoal keys rotate"]],
       run: async () => {
         await change("POST", "/v1/cluster/keys/rotate", {});
-        await this.render();
+        this.render();
       },
     }));
   }
 
-  #showRevocations({ revocations }) {
-    const revoked = revocations.filter((one) => one.revoked);
-    if (!revoked.length) return make("p", { class: "hint" }, "No members are revoked.");
-    return table(["ID", "Revoked", "By", ""], revoked.map((one) => make(
-      "tr", {}, make("th", { scope: "row" }, one.id), make("td", {}, localizeTimes(one.at)),
-      make("td", {}, one.issuer), make("td", {}, this.#changes.offer({
-        title: "Reinstate", name: one.id.slice(-6).toLowerCase(), effect: `${one.id} will be allowed to join the cluster again.`,
-        run: async () => {
-          await change("POST", "/v1/cluster/revocations", { id: one.id, revoked: false });
-          await this.render();
-        },
-      })),
-    )));
+  async #listRevoked() {
+    const rows = [];
+    for (const one of await readRevoked()) {
+      // The node searches its journal for one request at a time. Without the journal, a row has only the ID.
+      const [last] = rows.length < LOOKUPS_MAX ? await this.#former.entries(one.id, one.version).catch(() => []) : [];
+      rows.push(make(
+        "tr", {}, make("th", { scope: "row" }, make("a", { href: link("security", "", { member: one.id }) }, last?.name ?? "unknown")),
+        make("td", {}, one.id), make("td", {}, localizeTimes(one.at)), make("td", {}, this.#issuerName(one.issuer)),
+        make("td", {}, this.#changes.offer(reinstatement(one.id, last, () => this.render()))),
+      ));
+    }
+    return rows.length ? table(["Member", "ID", "Revoked", "By", "Action"], rows) : make("p", { class: "hint" }, "No members are revoked.");
+  }
+
+  #issuerName(id) {
+    return this.#cluster.members.get(id)?.name ?? (this.#status.hasOperatorKey ? "the operator key" : id);
   }
 
   #refusal(error) {

@@ -3,11 +3,17 @@
 /** A frozen node accepts a request and never responds. Reading the body may take longer. */
 const TIMEOUT_MS = 10000;
 
+/** For each scope that the dashboard asks for, a cheap request that needs it. */
+const PROBES = { "node:read": "/v1/cluster/tags", admin: "/v1/cluster/keys" };
+
 let token = "";
 
-/** Set the token for subsequent requests. */
-export function useToken(text) {
-  token = text.trim();
+/** Use a token for subsequent requests, once the node has confirmed that it has a scope. Throws like `read`. */
+export async function useToken(candidate, scope, signal) {
+  // `fetch` rejects other characters in a header, with the same error as for a node that is down.
+  if (!/^[!-~]+$/.test(candidate)) throw new Refused(401, "malformed token", { hasToken: true });
+  await send(PROBES[scope], { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]) }, candidate);
+  token = candidate;
 }
 
 /** Exchange the sign-in code that `shoal ui` put in the URL for a token, and remove the code from the URL. */
@@ -19,7 +25,7 @@ export async function useCode() {
     error.signInReason = "This sign-in link has expired or has already been used.";
     throw error;
   });
-  useToken(answer.token);
+  token = answer.token;
 }
 
 class NoResponse extends Error {
@@ -30,12 +36,13 @@ class NoResponse extends Error {
 }
 
 export class Refused extends Error {
-  constructor(status, message) {
+  constructor(status, message, { code, hasToken }) {
     super(message);
     this.status = status;
-    const rejection = status === 403 ? `This token lacks the ${/\w+:read/.exec(message) ?? "required"} scope.` : "This token is not valid. It may have expired or been revoked.";
+    this.code = code;
+    const rejection = status === 403 ? `This token lacks the ${/\w+:read|admin/.exec(message) ?? "required"} scope.` : "This token is not valid. It may have expired or been revoked.";
     /** For the sign-in prompt. The node's own message is written for API clients. */
-    this.signInReason = token ? rejection : "This cluster requires a token.";
+    this.signInReason = hasToken ? rejection : "This cluster requires a token.";
   }
   /** Whether another token could help. */
   get needsToken() {
@@ -47,20 +54,21 @@ export class Refused extends Error {
   }
 }
 
-async function send(path, options = {}) {
-  const headers = token ? { Authorization: `Bearer ${token}` } : {};
+async function send(path, options, secret = token) {
+  const headers = secret ? { Authorization: `Bearer ${secret}` } : {};
   const answer = await fetch(path, { ...options, headers, cache: "no-store", credentials: "omit" }).catch((cause) => {
     throw new NoResponse(cause);
   });
   if (answer.ok) return answer;
   const text = await answer.text();
-  let message = text;
+  let problem = {};
   try {
-    message = JSON.parse(text).error ?? text;
+    problem = JSON.parse(text);
   } catch {
     // the body is plain text
   }
-  throw new Refused(answer.status, message || `the node responded with status ${answer.status}`);
+  const message = (problem.error ?? text) || `the node responded with status ${answer.status}`;
+  throw new Refused(answer.status, message, { code: problem.code, hasToken: !!secret });
 }
 
 /** Fetch JSON. Throws `Refused` with the node's error message, or `NoResponse`. */
@@ -80,7 +88,8 @@ export async function change(method, path, body) {
 
 /** Stream events of the given kinds after `index` until the stream ends. Calls `opened()`, then `seen(kind, data)` for each. */
 export async function follow(index, kinds, { opened, seen, signal }) {
-  const answer = await send(`/v1/cluster/events?index=${index}&kind=${kinds}`, { signal });
+  // When the browser has no connection to spare, other requests go first.
+  const answer = await send(`/v1/cluster/events?index=${index}&kind=${kinds}`, { signal, priority: "low" });
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   opened();

@@ -2,6 +2,7 @@
 
 import { follow, read } from "./api.js";
 import { readTime } from "./time.js";
+import { nextTurn, Turn } from "./turns.js";
 
 const RETRY_MS = 2000;
 const LIST_PAUSE_MS = 1000;
@@ -28,7 +29,7 @@ export class Cluster extends EventTarget {
   /** The event kinds that the token may read. */
   kinds = KIND_CHOICES[0].split(",");
   about = {};
-  /** Whether the event stream is open. It is null until the first attempt has an outcome. */
+  /** Whether the event stream is open or waits for its turn. It is null until the first attempt has an outcome. */
   isStreaming = null;
   /** Why the member list is stale, or null while it is current. */
   error = null;
@@ -40,7 +41,7 @@ export class Cluster extends EventTarget {
   #shown = { notices: "", at: 0 };
   #listTimer = 0;
   #refreshTimer = 0;
-  #closing = new AbortController();
+  #turn = null;
   /** The latest requests for evidence, by member ID, oldest first. */
   #explanations = new Map();
 
@@ -64,21 +65,40 @@ export class Cluster extends EventTarget {
     return member.status === "failed" && member.id in (this.about.missing ?? {});
   }
 
-  /** Fetch the member list, then follow the event stream, reconnecting as needed. Dispatches `stream` as it opens or ends. */
+  /**
+   * Fetch the member list, then follow the event stream, reconnecting as needed. Dispatches `stream` as it opens, is
+   * lost or skips events. Throws when the node rejects the token.
+   */
   async run() {
     await this.list();
-    addEventListener("pagehide", () => this.#closing.abort());
     for (;;) {
-      const error = await this.#follow().catch((cause) => cause);
-      if (this.#closing.signal.aborted) return;
+      const turn = this.#turn = new Turn();
+      const error = await this.#follow(turn).catch((cause) => cause);
+      if (turn.signal.aborted) {
+        await nextTurn();
+        continue;
+      }
+      turn.end();
       this.#setStreaming(false);
-      if (error?.needsToken) throw error;
+      if (error?.needsToken) {
+        this.markStale(error);
+        throw error;
+      }
       await this.list().catch(() => undefined); // if the node is gone, say so at once
       await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
     }
   }
 
+  /** Read the event stream again from its start, because a new token may have other scopes. */
+  restartStream() {
+    this.#turn?.end();
+    this.kinds = KIND_CHOICES[0].split(",");
+    this.userEvents = [];
+    this.#index = 0;
+  }
+
   #setStreaming(isOpen) {
+    if (isOpen === this.isStreaming) return;
     this.isStreaming = isOpen;
     this.#tell("stream");
   }
@@ -92,13 +112,16 @@ export class Cluster extends EventTarget {
   }
 
   /** Follow every kind of event that the token may read. */
-  async #follow() {
+  async #follow(turn) {
     const listener = {
-      opened: () => this.#setStreaming(true),
+      opened: () => {
+        turn.begin();
+        this.#setStreaming(true);
+      },
       seen: (kind, event) => this.#see(kind, event),
-      signal: this.#closing.signal,
+      signal: turn.signal,
     };
-    for (const kinds of KIND_CHOICES) {
+    for (const kinds of KIND_CHOICES.slice(KIND_CHOICES.indexOf(this.kinds.join()))) {
       this.kinds = kinds.split(",");
       try {
         return await follow(this.#index, kinds, listener);
@@ -169,7 +192,9 @@ export class Cluster extends EventTarget {
 
   #see(kind, event) {
     if (kind === "gap") {
+      this.#index = event.until;
       this.#listSoon();
+      this.#tell("stream");
       return;
     }
     if (kind === "end") return;

@@ -4,6 +4,7 @@ import { change } from "./api.js";
 import { byHealth, checkCards, endpoint, failureOf, healthOf, isMaintenance, knownHealthOf, maintenanceNotices } from "./checks.js";
 import { byName, chips, make, redraw, roundTrip, statusMark, terms } from "./dom.js";
 import { EXTERNAL, parseExternalId } from "./external.js";
+import { reinstatement } from "./former.js";
 import { link } from "./location.js";
 import { prose } from "./prose.js";
 import { ago, localizeTimes, readTime, timestamp } from "./time.js";
@@ -12,6 +13,7 @@ export class DetailsView {
   #place;
   #cluster;
   #catalog;
+  #former;
   #changes;
   #id = "";
   #title = make("h2");
@@ -19,10 +21,11 @@ export class DetailsView {
   #parts = Object.fromEntries(["notices", "facts", "health", "history", "actions"].map((name) => [name, make("div", { class: name })]));
 
   /** `close` removes the node from the URL. */
-  constructor(place, cluster, catalog, changes, close) {
+  constructor(place, cluster, catalog, former, changes, close) {
     this.#place = place;
     this.#cluster = cluster;
     this.#catalog = catalog;
+    this.#former = former;
     this.#changes = changes;
     this.#close = make("button", { class: "offer", onclick: close }, "Close");
     place.append(make("div", { class: "heading" }, this.#title, this.#close), ...Object.values(this.#parts));
@@ -38,20 +41,25 @@ export class DetailsView {
     const member = this.#cluster.members.get(id);
     if (isNew) {
       for (const part of Object.values(this.#parts)) redraw(part, null, () => []);
-      this.#title.textContent = member?.name ?? "";
+      this.#showTitle(member?.name ?? "");
       this.#close.focus();
     }
     const isExternal = !member && !!parseExternalId(id);
     this.#place.ariaLabel = isExternal ? "External node" : "Member";
     if (isExternal) await this.#renderExternal(id);
-    else await this.#renderMember(id, member);
+    else if (member) await this.#renderMember(id, member);
+    else await this.#renderUnlisted(id);
+  }
+
+  #showTitle(name) {
+    redraw(this.#title, name, () => [name]);
   }
 
   async #renderExternal(id) {
     const node = this.#catalog.external.get(id);
     const { name, datacenter } = node ?? parseExternalId(id);
     const parts = this.#parts;
-    this.#title.textContent = name;
+    this.#showTitle(name);
     const shown = node && [node.datacenter, node.address, node.taggedAddresses, node.tags];
     redraw(parts.facts, shown ?? null, () => [node && make("dl", { class: "fields" }, externalFacts(node))]);
     const health = node ? await this.#catalog.node(node.catalogId).catch((error) => ({ error: error.explanation })) : {};
@@ -79,31 +87,67 @@ export class DetailsView {
     return notice("left", "Not in the catalog", `There is no external node of this name in ${datacenter}. It may have been deregistered.`);
   }
 
+  /** Show a name or ID that the member list does not have. Usually its member was revoked or removed. */
+  async #renderUnlisted(wanted) {
+    const [story, { entries = [], revocation, error }] = await Promise.all([
+      this.#cluster.explain(wanted), this.#former.find(wanted).catch((error) => ({ error })),
+    ]);
+    if (wanted !== this.#id) return;
+
+    const parts = this.#parts;
+    const [last] = entries;
+    this.#showTitle(story.name ?? last?.name ?? wanted);
+    const absence = error ? notice("unknown", "Unknown", prose(error.explanation)) : this.#explainUnlisted(story, last, revocation);
+    redraw(parts.notices, absence?.textContent ?? null, () => [absence]);
+    const known = [["ID", last?.id ?? revocation?.id], ["last address", last?.address], ["datacenter", last?.datacenter]];
+    redraw(parts.facts, known, () => [make("dl", { class: "fields" }, terms(known))]);
+    redraw(parts.health, null, () => []);
+    redraw(parts.history, [story, entries], () => (
+      last || story.entries ? [make("h3", {}, "History"), story.entries ? evidence(story) : recorded(entries)] : []
+    ));
+    redraw(parts.actions, [revocation, last?.name], () => (revocation ? [
+      make("h3", {}, "Actions"),
+      make("div", { class: "tools" }, this.#changes.offer(reinstatement(revocation.id, last, () => this.render(this.#id)))),
+    ] : []));
+  }
+
+  /** Return a notice of why the member list has no such member, or null if it does under another form of the name. */
+  #explainUnlisted(story, last, revocation) {
+    if (this.#cluster.members.has(story.id ?? last?.id)) return null;
+    const when = (time) => timestamp(readTime(time));
+    if (revocation) return notice("left", "Revoked", `This member was revoked at ${when(revocation.at)}, and cannot rejoin until it is reinstated.`);
+    if (last?.event === "member-reap") return notice("left", "Removed", `This member was removed from the member list at ${when(last.time)}.`);
+    if (this.#cluster.about.partial) return notice("unknown", "Unknown", "This node is not in sync with its cluster, and does not list this member.");
+    if (last || story.id) return notice("left", "Not a member", "This node no longer lists this member.");
+    // A name that was never a member's may be that of an external node.
+    if (this.#catalog.error) return unknownExternal(this.#catalog.error.explanation);
+    if (!this.#catalog.isKnown) return null;
+    return notice("left", "Not found", "No member or external node has this name or ID, and the history has no such member.");
+  }
+
   async #renderMember(id, member) {
-    const mark = member && this.#statusMark(member);
-    const shown = [member, ago(member?.since), mark?.textContent];
-    redraw(this.#parts.facts, shown, () => [member && make("dl", { class: "fields" }, facts(member, mark))]);
+    const mark = this.#statusMark(member);
+    const shown = [member, ago(member.since), mark.textContent];
+    redraw(this.#parts.facts, shown, () => [make("dl", { class: "fields" }, facts(member, mark))]);
     const [story, health] = await Promise.all([
       this.#cluster.explain(id),
-      member && member.status !== "left" ? this.#catalog.node(id).catch((error) => ({ error: error.explanation })) : {},
+      member.status !== "left" ? this.#catalog.node(id).catch((error) => ({ error: error.explanation })) : {},
     ]);
     if (id !== this.#id) return;
 
     const parts = this.#parts;
     const checks = allChecks(health);
     const maintenance = health.maintenance;
-    this.#title.textContent = member?.name ?? story.name ?? id;
-    // A name that was never a member's may be that of an external node.
-    const doubt = !member && story.error && this.#catalog.error?.explanation;
-    redraw(parts.notices, [doubt, checks.filter(isMaintenance)], () => [doubt && unknownExternal(doubt), maintenanceNotices(checks)]);
-    const failure = member && failureOf(member, story, this.#cluster.isUnconfirmed(member));
+    this.#showTitle(member.name);
+    redraw(parts.notices, checks.filter(isMaintenance), () => [maintenanceNotices(checks)]);
+    const failure = failureOf(member, story, this.#cluster.isUnconfirmed(member));
     redraw(parts.health, { ...health, index: 0, failure }, () => servicesAndChecks(health, checks, failure));
     redraw(parts.history, story, () => [make("h3", {}, "History"), story.error ? hint(prose(story.error, [id])) : evidence(story)]);
-    redraw(parts.actions, [id, member?.status, maintenance], () => (
-      member ? [make("h3", {}, "Actions"), make("div", { class: "tools" }, this.#offers(member, maintenance))] : []
-    ));
+    redraw(parts.actions, [id, member.status, maintenance], () => [
+      make("h3", {}, "Actions"), make("div", { class: "tools" }, this.#offers(member, maintenance)),
+    ]);
     // The evidence matters most for a member that is not alive.
-    const [first, second] = member?.status === "alive" ? [parts.health, parts.history] : [parts.history, parts.health];
+    const [first, second] = member.status === "alive" ? [parts.health, parts.history] : [parts.history, parts.health];
     if (first.nextSibling !== second) second.before(first);
   }
 
@@ -115,12 +159,16 @@ export class DetailsView {
   #offers(member, maintenance) {
     if (member.is_local) return [this.#offerMaintenance(member, maintenance)];
     const offers = [this.#changes.offer({
-      title: "Revoke", name: member.name,
+      title: "Revoke", subject: member.name, name: member.name,
       effect: `${member.name} will be expelled from the cluster until it is reinstated. If its machine may be compromised, also rotate the cluster key.`,
+      signed: [
+        ["", `shoal peers delete ${member.id} --keep-key`],
+        ["Or, to rotate the cluster key as well:", `shoal peers delete ${member.id} --rotate`],
+      ],
       run: () => change("POST", "/v1/cluster/revocations", { id: member.id, revoked: true }),
     })];
     if (member.status !== "alive" && member.status !== "left") offers.unshift(this.#changes.offer({
-      title: "Force leave", name: member.name,
+      title: "Force leave", subject: member.name, name: member.name,
       effect: `${member.name} will be marked as left on all nodes. If it is still running and reachable, it will rejoin.`,
       run: () => change("POST", "/v1/cluster/force-leave", { node: member.id }),
     }));
@@ -131,7 +179,7 @@ export class DetailsView {
     const enabled = !!maintenance;
     const run = async (why) => {
       await change("PUT", "/v1/cluster/maintenance", { enabled: !enabled, reason: why });
-      await this.#catalog.poll();
+      this.#catalog.poll();
     };
     return this.#changes.offer(enabled
       ? { title: "End maintenance", name: member.name, run, effect: `The services on ${member.name} will be available again.` }
@@ -188,6 +236,12 @@ function facts(member, mark) {
     ["display name", member.display_name],
     ["tags", pairChips(member.tags)],
   ]);
+}
+
+function recorded(entries) {
+  return make("ol", { class: "story" }, entries.map((entry) => make(
+    "li", {}, make("div", { class: "soft" }, timestamp(readTime(entry.time))), localizeTimes(entry.text),
+  )));
 }
 
 function evidence(story) {

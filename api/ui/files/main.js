@@ -1,37 +1,43 @@
 // The dashboard: six views of one cluster, and the panel of a member or external node. The URL says what is shown (see location.js).
 
 import { AccessView } from "./access.js";
-import { useCode, useToken } from "./api.js";
+import { useCode } from "./api.js";
 import { Catalog } from "./catalog.js";
 import { Changes } from "./changes.js";
 import { Cluster } from "./cluster.js";
 import { DetailsView } from "./details.js";
 import { DistancesView } from "./distances.js";
 import { make } from "./dom.js";
+import { FormerMembers } from "./former.js";
 import { HeaderView } from "./header.js";
 import { current, go, link } from "./location.js";
 import { MembersView } from "./members.js";
 import { OverviewView } from "./overview.js";
 import { prose } from "./prose.js";
 import { ServicesView } from "./services.js";
+import { SignIn } from "./sign_in.js";
 import { Status } from "./status.js";
 import { TimelineView } from "./timeline.js";
 
 const place = (id) => document.getElementById(id);
+const signIn = new SignIn();
+const logIn = (why) => signIn.ask(why, "node:read");
+const logInAsAdmin = (why) => signIn.ask(why, "admin");
 const cluster = new Cluster();
-const changes = new Changes(place("change"), logIn);
 const catalog = new Catalog(cluster);
+const former = new FormerMembers(cluster);
 const clusterStatus = new Status();
+const changes = new Changes(place("change"), place("sent"), clusterStatus, logInAsAdmin);
 const header = new HeaderView(cluster, catalog, clusterStatus, logIn);
-const details = new DetailsView(place("details"), cluster, catalog, changes, closePanel);
+const details = new DetailsView(place("details"), cluster, catalog, former, changes, closePanel);
 const choose = (id) => go(panelLink(id));
 const views = {
   overview: new OverviewView(place("overview"), cluster, catalog, clusterStatus, logIn, findExternal),
   members: new MembersView(place("members"), cluster, catalog, choose),
   services: new ServicesView(place("services"), cluster, catalog, nodeLink),
-  timeline: new TimelineView(place("timeline"), cluster, catalog, logIn),
+  timeline: new TimelineView(place("timeline"), cluster, catalog, logInAsAdmin),
   distances: new DistancesView(place("distances"), cluster, choose),
-  access: new AccessView(place("access"), cluster, clusterStatus, changes, logIn),
+  access: new AccessView(place("access"), cluster, clusterStatus, former, changes, logInAsAdmin),
 };
 /** The views whose names in the URL, which match their labels, differ from their IDs. */
 const URL_NAMES = { distances: "latency", access: "security" };
@@ -174,26 +180,19 @@ function refresh() {
   views.timeline.reload();
 }
 
-let signingIn = null;
-
-/** Prompt for a token, and use it for subsequent requests. Calls share a prompt that is already open. */
-function logIn(why) {
-  signingIn ??= promptForToken(why).finally(() => { signingIn = null; });
-  return signingIn;
-}
-
-async function promptForToken(why) {
-  place("login-why").textContent = why;
-  place("login").returnValue = "";
-  place("login").showModal();
-  await new Promise((resolve) => place("login").addEventListener("close", resolve, { once: true }));
-  const hasNewToken = place("login").returnValue === "use";
-  if (hasNewToken) useToken(place("token").value);
-  place("token").value = "";
-  if (!hasNewToken || !cluster.about.local_id) return;
+signIn.addEventListener("change", () => {
+  cluster.restartStream();
+  if (!cluster.about.local_id) return;
   clusterStatus.discard(); // its findings depend on the token's scopes
   if (cluster.isStale) cluster.list().catch(() => undefined);
   else refresh();
+});
+
+/** Prompt for a token. If the page has anything to show, the prompt can be canceled, and the header offers it again. */
+async function waitForToken(why) {
+  const canCancel = !!cluster.about.local_id;
+  const hasToken = await signIn.ask(why, "node:read", { canCancel });
+  if (!hasToken && canCancel) await signIn.changed();
 }
 
 render();
@@ -201,11 +200,10 @@ for (;;) {
   try {
     await useCode();
     await cluster.run();
-    break;
   } catch (error) {
-    if (error.needsToken) await logIn(error.signInReason);
+    if (error.needsToken) await waitForToken(error.signInReason);
     else {
-      place("live").textContent = "cannot reach the node; retrying";
+      if (!cluster.about.local_id) place("live").textContent = "cannot reach the node; retrying";
       await new Promise((resolve) => setTimeout(resolve, 2000));
     }
   }

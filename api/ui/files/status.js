@@ -19,6 +19,8 @@ export class Status extends EventTarget {
   /** The latest response. It is null after an error, so that a stale verdict is never shown. */
   report = null;
   error = null;
+  /** Whether the node was last known to require the operator key. */
+  hasOperatorKey = false;
   #receivedAt = 0;
   #timer = 0;
   #isSoon = false;
@@ -33,6 +35,7 @@ export class Status extends EventTarget {
     this.#isPolling = true;
     if (this.report && Date.now() - this.#receivedAt > REPORT_AGE_MAX_MS) this.discard();
     [this.report, this.error] = await read("/v1/cluster/status").then((report) => [report, null], (error) => [null, error]);
+    if (this.report) this.hasOperatorKey = this.report.security.operator_key;
     this.#receivedAt = Date.now();
     this.#isPolling = false;
     if (this.#isSoon || !this.error?.needsToken) this.#schedule();
