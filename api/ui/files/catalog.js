@@ -1,5 +1,5 @@
 // The health of nodes and services. It is polled, because a change to a check's output is not an event, and because
-// browsers allow only six connections to a host, of which each open dashboard already holds one for its event stream.
+// browsers allow only six connections to a host, which all open dashboards and their event streams share.
 
 import { read } from "./api.js";
 import { ExternalNodes } from "./external.js";
