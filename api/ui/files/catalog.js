@@ -1,5 +1,4 @@
-// The health of nodes and services. It is polled, because a change to a check's output is not an event, and because
-// browsers allow only six connections to a host, which all open dashboards and their event streams share.
+// The health of nodes and services. It is polled, because a change to a check's output is not an event.
 
 import { read } from "./api.js";
 import { ExternalNodes } from "./external.js";
