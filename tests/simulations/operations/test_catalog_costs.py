@@ -54,7 +54,8 @@ async def test_a_status_change_costs_each_node_about_one_packet_and_no_sync(clus
         await change_continuously(machines)
     used = totals(machines) - before
     change_count = duration_s * CHANGES_PER_S
-    assert 0 < used["packets"] / change_count / len(machines) <= 1.2, "one to each peer, and the routine probes"
+    routine = 7 / 3 / CHANGES_PER_S  # three heartbeats and two probes in three seconds
+    assert 0 < used["packets"] / change_count / len(machines) <= 1 + routine, "one to each peer"
     assert used["syncs"] / change_count <= 0.02
     await cluster.until(lambda: agree(machines), 1)
 
