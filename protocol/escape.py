@@ -7,6 +7,9 @@ surrogates, and spaces other than U+0020. Backslashes are doubled, so the output
 
 _UNIT_BITS = 16
 """Size of a JSON escape. Larger code points need a surrogate pair."""
+_CUT_MARK = "..."
+_WORD_LENGTH_MAX = 64
+"""A longer run of characters without a space is data, of which a part says more than nothing."""
 
 
 def escape(text: str) -> str:
@@ -17,8 +20,25 @@ def escape(text: str) -> str:
 
 
 def truncate(text: str, length_max: int) -> str:
-    """Shorten the input that a message quotes, and mark the cut with three dots."""
-    return text if len(text) <= length_max else text[:length_max] + "..."
+    """Shorten a reason or the input that a message quotes. The cut is between words, and three dots follow it."""
+    if len(text) <= length_max:
+        return text
+    space = text.rfind(" ", max(0, length_max - _WORD_LENGTH_MAX), length_max + 1)
+    return text[: space if space > 0 else length_max] + _CUT_MARK
+
+
+def fit(text: str, length_max: int) -> str:
+    """Shorten a text as `truncate` does, for a field whose limit includes the three dots."""
+    return text if len(text) <= length_max else truncate(text, length_max - len(_CUT_MARK))
+
+
+def fit_bytes(text: str, size_max: int) -> str:
+    """Shorten a text as `fit` does, for a limit in bytes of UTF-8. A lone surrogate becomes a question mark."""
+    data = text.encode(errors="replace")
+    if len(data) <= size_max:
+        return data.decode()
+    length_max = len(data[: size_max - len(_CUT_MARK)].decode(errors="ignore"))
+    return truncate(data.decode(), length_max)
 
 
 def quote(text: str) -> str:

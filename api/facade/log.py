@@ -18,7 +18,7 @@ import trio
 
 from shoal.api.facade.moments import format_moment
 from shoal.node.process.log import FIELDS, headline
-from shoal.protocol.escape import escape, escape_json, quote
+from shoal.protocol.escape import escape, escape_json, fit, quote
 
 LINES_MAX: Final = 512
 """Lines buffered for a follower that reads more slowly than the node logs."""
@@ -107,7 +107,7 @@ class LogHistory(logging.Handler):
         """Keep a copy that refers to no live objects, such as a traceback. This may be called on any thread."""
         kept = copy(record)
         try:
-            kept.msg = headline(record)[:TEXT_LENGTH_MAX]
+            kept.msg = fit(headline(record), TEXT_LENGTH_MAX)
         except (ValueError, TypeError):  # the arguments do not fit the message, which logging itself reports
             return
         kept.args = kept.exc_info = kept.exc_text = None
@@ -127,9 +127,9 @@ class TextLine(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return time, level, logger and message, then each field as key=value."""
         mark = f"[{_level(record).upper()}] "
-        message = escape(headline(record)[:TEXT_LENGTH_MAX])
+        message = escape(fit(headline(record), TEXT_LENGTH_MAX))
         line = f"{format_moment(record.created)} {mark:{_MARK_WIDTH}}{record.name}: {message}"
-        fields = "".join(f" {key}={quote(str(value)[:TEXT_LENGTH_MAX])}" for key, value in _fields(record).items())
+        fields = "".join(f" {key}={quote(fit(str(value), TEXT_LENGTH_MAX))}" for key, value in _fields(record).items())
         return f"{line}:{fields}" if fields else line
 
 
@@ -180,4 +180,4 @@ def _level(record: logging.LogRecord) -> str:
 def _value(value: Any) -> Any:
     if value is None or isinstance(value, int) or (isinstance(value, float) and isfinite(value)):
         return value
-    return str(value)[:TEXT_LENGTH_MAX].encode(errors="replace").decode()
+    return fit(str(value), TEXT_LENGTH_MAX).encode(errors="replace").decode()

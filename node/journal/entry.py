@@ -7,6 +7,8 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, get_type_hints
 
+from shoal.protocol.escape import fit_bytes
+
 FIELD_SIZE_MAX = 256
 """Longer text is truncated to this many bytes, so that an entry fits in a database page."""
 
@@ -142,5 +144,4 @@ def clip(text: str) -> str:
     """Truncate text to `FIELD_SIZE_MAX` bytes of valid UTF-8."""
     if len(text) <= FIELD_SIZE_MAX and text.isascii():
         return text
-    data = text.encode(errors="replace")
-    return data.decode() if len(data) <= FIELD_SIZE_MAX else data[: FIELD_SIZE_MAX - 3].decode(errors="ignore") + "..."
+    return fit_bytes(text, FIELD_SIZE_MAX)

@@ -12,6 +12,8 @@ import time
 from collections.abc import Mapping
 from typing import TextIO
 
+from shoal.protocol.escape import fit
+
 STATUS_LENGTH_MAX = 200
 """One line in `systemctl status`."""
 
@@ -65,7 +67,7 @@ class Notifier:
         if not self._path:
             return False
         if status:
-            line = " ".join(status.split())[:STATUS_LENGTH_MAX]
+            line = fit(" ".join(status.split()), STATUS_LENGTH_MAX)
             lines += f"\nSTATUS={line}"
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:

@@ -20,7 +20,7 @@ from typing import Final
 from shoal.node.messaging.responding import RESERVED_QUERY_PREFIX
 from shoal.protocol.address import Address, parse_address
 from shoal.protocol.error import InvalidRequest, MalformedMessage
-from shoal.protocol.escape import escape
+from shoal.protocol.escape import escape, fit_bytes
 from shoal.protocol.security.identity import Identity
 from shoal.protocol.security.verifier import is_signed
 from shoal.protocol.wire.field import expect_any_text, expect_bytes, expect_fields, pack, unpack
@@ -89,7 +89,7 @@ def _parse_listeners(text: str) -> list[Address]:
 
 def encode_response(certificate: str = "", error: str = "") -> bytes:
     """Return the payload that grants or rejects a request."""
-    return pack((certificate, error.encode()[:ERROR_LENGTH_MAX].decode(errors="ignore")))
+    return pack((certificate, fit_bytes(error, ERROR_LENGTH_MAX)))
 
 
 def decode_response(payload: bytes) -> str:

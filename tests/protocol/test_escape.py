@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from shoal.protocol.escape import escape, escape_json, quote
+from shoal.protocol.escape import escape, escape_json, fit, fit_bytes, quote, truncate
 
 ANY_TEXT = st.text(st.characters(exclude_categories=()))
 """Lone surrogates included."""
@@ -109,3 +109,20 @@ def _read(line: str) -> list[str]:
         texts.append(unescape(line[1:end].replace('\\"', '"')))
         line = line[end + 1 :]
     return texts
+
+
+@pytest.mark.parametrize("shorten", [truncate, fit, fit_bytes])
+def test_no_word_of_a_reason_is_cut(shorten):
+    reason = "the peer does not have this node's cluster key, which was retired or belongs to another cluster"
+    for length_max in range(6, len(reason)):
+        shown = shorten(reason, length_max)
+        kept = shown.removesuffix("...").split()
+        assert kept == reason.split()[: len(kept)]
+        assert kept
+        assert shown.endswith("...")
+        assert len(shown) <= length_max + (3 if shorten is truncate else 0)
+    assert shorten(reason, len(reason)) == reason
+
+
+def test_a_long_run_without_spaces_is_cut_instead_of_dropped():
+    assert truncate("got " + "x" * 200, 100) == "got " + "x" * 96 + "..."

@@ -36,7 +36,7 @@ from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.text import QUOTED_LENGTH_MAX, quote
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.escape import escape
+from shoal.protocol.escape import escape, fit
 
 REASON_LENGTH_MAX: Final = 300
 """Characters of the error that a failed join reports."""
@@ -117,7 +117,7 @@ class AgentRoutes(Handlers):
         report = await join(request, self._facade, [address])
         if report.answered:
             return empty_response()
-        reasons = escape("; ".join(report.errors) or "no response")[:REASON_LENGTH_MAX]
+        reasons = fit(escape("; ".join(report.errors) or "no response"), REASON_LENGTH_MAX)
         raise failed(f"1 error occurred: * Failed to join {escape(address[:80])}: {reasons}")
 
     @operation(Scope.AGENT_WRITE, PRUNE, WAN)

@@ -19,6 +19,7 @@ from shoal.node.runtime.shortage import NoThread, find_shortage
 from shoal.node.transport.http.lookups import isolated_lookups
 from shoal.protocol.address import NAME_LENGTH_MAX, PORT_MAX, check_host, format_host_port, suggest_loopback
 from shoal.protocol.error import first_error
+from shoal.protocol.escape import fit
 from shoal.protocol.url_mask import mask_url
 
 LOOPBACK: Final = ("127.0.0.1", "::1")
@@ -82,7 +83,7 @@ def reason_of(error: BaseException) -> str:
         if error.errno and text.startswith(_CONNECTING):
             text = os.strerror(error.errno)
         return text[:1].lower() + text[1:]
-    return str(error)[:REASON_LENGTH_MAX] or type(error).__name__
+    return fit(str(error), REASON_LENGTH_MAX) or type(error).__name__
 
 
 def split_address(text: str) -> tuple[str, str]:

@@ -11,7 +11,7 @@ import msgspec
 
 from shoal.agent.handlers.event import HandlerEvent, Origin
 from shoal.node.events.event import CheckChange, ServiceChange
-from shoal.protocol.escape import escape
+from shoal.protocol.escape import escape, truncate
 
 DETAIL_LENGTH_MAX = 500
 """Characters shown of a payload or of a check's output."""
@@ -64,4 +64,4 @@ def _summarize(event: HandlerEvent) -> str:
 
 def _detail(text: str) -> str:
     text = " ".join(text.split())
-    return text and f": {text[:DETAIL_LENGTH_MAX]}{'...' if len(text) > DETAIL_LENGTH_MAX else ''}"
+    return text and f": {truncate(text, DETAIL_LENGTH_MAX)}"

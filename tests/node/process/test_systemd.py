@@ -34,7 +34,10 @@ def test_notifier_sends_what_systemd_expects(manager: socket.socket) -> None:
     assert notifier.watchdog()
     assert notifier.stopping()
     assert manager.recv(4096) == b"READY=1\nSTATUS=5 members"
-    assert manager.recv(4096) == b"READY=1\nSTATUS=" + ("two lines " + "x" * 999)[:STATUS_LENGTH_MAX].encode()
+    assert (
+        manager.recv(4096)
+        == b"READY=1\nSTATUS=" + ("two lines " + "x" * 999)[: STATUS_LENGTH_MAX - 3].encode() + b"..."
+    )
     assert [manager.recv(4096), manager.recv(4096)] == [b"WATCHDOG=1", b"STOPPING=1"]
 
 
