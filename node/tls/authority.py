@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 KEY_FILE_NAME = "ca.key"
 NO_SIGNER = "no live member has the CA's key"
+OUT_OF_CONTACT = "this node is not in contact with its whole cluster, and has not found a signer"
+"""Replaces `NO_SIGNER` while a signer may be running among the members that this node does not see."""
 
 _log = logging.getLogger("shoal.tls")
 

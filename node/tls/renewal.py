@@ -31,7 +31,7 @@ from shoal.node.storage.error import describe_os_error
 from shoal.node.storage.file import replace_file
 from shoal.node.storage.file_access import explain_exposure, explain_owner
 from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
-from shoal.node.tls.authority import NO_SIGNER
+from shoal.node.tls.authority import NO_SIGNER, OUT_OF_CONTACT
 from shoal.node.tls.request import LISTENERS_MAX, QUERY_NAME, decode_response, encode_request, is_certifiable
 from shoal.node.tls.signer import Signer, is_signer, owns_dns_name, subject_of
 from shoal.node.tls.x509 import LOOPBACK_HOSTS, HostCertificate, HostKey, may_sign, read_authority, signable_names
@@ -71,6 +71,7 @@ class Renewal:
         on_change: Called when that file has changed.
         failure: Why the last renewal failed. Empty if it succeeded.
         failing_since: When renewals began to fail, on Trio's clock.
+        may_miss_members: Returns whether the cluster may have live members that this node does not list as live.
         offered_host: The IP address that this host tells Prometheus to scrape. Empty for the advertised one, or none.
     """
 
@@ -83,6 +84,7 @@ class Renewal:
         driver: Driver,
         messaging: Messaging,
         events: EventBus,
+        may_miss_members: Callable[[], bool],
     ) -> None:
         """Load the stored certificate, or else store a first one.
 
@@ -94,6 +96,7 @@ class Renewal:
         self.failure = ""
         self.failing_since = 0.0
         self.offered_host = ""
+        self.may_miss_members = may_miss_members
         self._listeners: list[Address] = []
         self._asked_at = -inf
         """When the signers last had the proof that they need for a complete certificate."""
@@ -255,7 +258,8 @@ class Renewal:
                 await self._replace_if_expired()
                 with trio.move_on_after(retry_s * self._rng.uniform(0.5, 1.0)):
                     await self._has_new_signer.wait()
-                retry_s = min(2 * retry_s, NO_SIGNER_RETRY_S_MAX if self.failure == NO_SIGNER else RETRY_S_MAX)
+                has_asked_nobody = self.failure in (NO_SIGNER, OUT_OF_CONTACT)
+                retry_s = min(2 * retry_s, NO_SIGNER_RETRY_S_MAX if has_asked_nobody else RETRY_S_MAX)
         self.failure = ""
         self._logged_failure = ""
 
@@ -302,7 +306,7 @@ class Renewal:
     async def _ask_signers(self) -> None:
         """Ask until the certificate is complete, because signers differ in their versions and in what they reach."""
         signers = [member for member in self._engine.membership if member.is_live and is_signer(member)]
-        reason = NO_SIGNER
+        reason = OUT_OF_CONTACT if self.may_miss_members() else NO_SIGNER
         was_granted = False
         for signer in self._rng.sample(signers, min(len(signers), SIGNERS_TRIED_MAX)):
             key = HostKey()

@@ -23,6 +23,7 @@ from shoal.node.transport.address_conflict import AddressConflict
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
 from shoal.node.transport.contact_refusals import ContactRefusals
 from shoal.node.transport.driver import Driver
+from shoal.node.transport.key_mismatches import KeyMismatches
 from shoal.node.transport.stream_slots import StreamSlots
 from shoal.node.transport.udp import describe_error, open_socket
 from shoal.protocol.address import Address, canonical_host
@@ -89,6 +90,7 @@ class StreamServer:
         self.on_accepted: Callable[[str, str], None] | None = None
         """Receives the local and the remote IP address of each incoming stream that a member has authenticated."""
         self.refusals = ContactRefusals()
+        self.key_mismatches = KeyMismatches()
         self.address_conflict = AddressConflict(driver)
         self.handshakes: Counter[str] = Counter()
         """Handshake outcomes: `ok`, `failed`, `unreachable`, `displaced`, or the value of a `Refusal`."""
@@ -256,6 +258,8 @@ class StreamServer:
     async def _serve(
         self, stream: trio.SocketStream, number: int, connection: StreamConnection, dialled: Dial | None
     ) -> None:
+        # A rejected peer has hung up by the end of the handshake, and the socket then has no remote address.
+        remote_host = _remote_host(stream) if dialled is None else dialled.address.host
         try:
             await self._open(connection, dialled)
             self.handshakes["ok"] += 1
@@ -271,9 +275,17 @@ class StreamServer:
         except ConnectionEnded as ended:
             if not connection.established and (dialled or connection.has_peer_spoken):
                 self.handshakes["failed" if ended.refusal is None else ended.refusal.value] += 1
+            if ended.refusal is Refusal.UNKNOWN_KEY and remote_host:
+                self._record_key_mismatch(remote_host, is_incoming=dialled is None)
             if not self._record_refusal(dialled, ended):
                 self._log_if_revoked(ended, connection)
             self._report_closed(number, ended.refusal, str(ended), ended.is_self)
+
+    def _record_key_mismatch(self, host: str, *, is_incoming: bool) -> None:
+        self.key_mismatches.record(self._driver.now, host)
+        if is_incoming:
+            # The log limits identical messages, so this one omits the port, which differs for each connection.
+            _log.warning("rejected a connection from %s: its cluster key or join token is not valid here", host)
 
     def _report_accepted(self, stream: trio.SocketStream) -> None:
         if self.on_accepted is None:
@@ -338,6 +350,14 @@ async def connect(address: Address, timeout_s: float) -> trio.SocketStream:
     except BaseException:
         connection.close()
         raise
+
+
+def _remote_host(stream: trio.SocketStream) -> str:
+    """Return the IP address of a stream's peer, or an empty string if it has reset the connection."""
+    try:
+        return canonical_host(stream.socket.getpeername()[0])
+    except OSError:
+        return ""
 
 
 def _reason(error: OSError) -> str:

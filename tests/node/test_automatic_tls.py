@@ -1,5 +1,6 @@
 """Automatic TLS in a cluster on the virtual clock. Days pass by moving every host's wall clock."""
 
+import shutil
 import ssl
 from datetime import UTC, datetime
 from ipaddress import ip_address
@@ -14,6 +15,7 @@ from cryptography.x509.verification import PolicyBuilder, Store, VerificationErr
 
 from shoal.node.messaging.values import QueryResponse
 from shoal.node.runtime.host import running_on, wall_time
+from shoal.node.storage.key_file import write_key_file
 from shoal.node.tls.request import QUERY_NAME, decode_response
 from shoal.node.tls.x509 import HostKey, create_authority
 from shoal.protocol.address import Address
@@ -460,5 +462,37 @@ def test_an_unconfirmed_address_is_a_problem_only_if_it_is_scraped(tmp_path, mon
             await site.pass_days(days)
             assert renewal.current.has_address("192.0.2.9")
             assert (await n1.status())["findings"] == []
+
+    run(script, tmp_path)
+
+
+def test_a_host_with_a_wrong_key_is_told_only_that_and_its_seed_names_it(tmp_path, caplog):
+    async def script(site, seed, _, host):
+        await site.stop(host, "crash")
+        await trio.sleep(30)
+        (failed,) = await site.findings(seed, "member-failed")
+        assert "exited" in failed["advice"]
+        assert "key" not in failed["summary"] + failed["advice"]
+
+        shutil.rmtree(host.data_dir)
+        wrong_key = tmp_path / "wrong.key"
+        write_key_file(wrong_key)
+        host.settings["key_file"] = wrong_key
+        await site.start(host)
+        await trio.sleep(45)
+
+        (finding,) = (await host.status())["findings"]
+        assert finding["kind"] == "not-joined"
+        assert "cluster key" in finding["summary"]
+        assert "..." not in finding["summary"]
+        assert "cluster.key" in finding["advice"]
+        assert "port" not in finding["advice"]
+        assert "CA's key" not in caplog.text
+
+        (failed,) = await site.findings(seed, "member-failed")
+        assert "cluster key" in failed["summary"]
+        assert "refuse" not in failed["summary"] + failed["advice"]
+        assert "cluster key" in seed.node.facade.members.explain(host.name)["entries"][-1]["text"]
+        assert f"rejected a connection from {host.address}" in caplog.text
 
     run(script, tmp_path)

@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from shoal.api.facade.excuses import excuse_of
+from shoal.api.facade.explain import find_key_mismatch
 from shoal.node.events.bus import STATUS_CHANGES
 from shoal.node.node import Node
 from shoal.protocol.status import Status
@@ -94,6 +95,12 @@ class Outages:
             return False
         current = (one for one in entry.evidence if one.incarnation == entry.member.incarnation)
         return any(one.cause is Cause.EXITED for one in current)
+
+    def has_other_key(self, id: str) -> bool:
+        """Return whether a node at a failed member's IP address has used another cluster key since the failure."""
+        member = self._node.member_list.find(id)
+        entry = None if member is None else self._node.member_list.get(member.id)
+        return entry is not None and find_key_mismatch(self._node, entry) is not None
 
     def flapping(self) -> set[str]:
         """Return the IDs of the members that keep going down."""

@@ -12,14 +12,17 @@ from shoal.api.facade.metrics import HandlerStats
 from shoal.api.facade.status.certificates import ca_fingerprint
 from shoal.api.facade.status.finding import Kind, describe_duration, list_names
 from shoal.api.facade.status.report import PATHS_MAX, PROBLEMS_MAX, TEXT_LENGTH_MAX, Problem, Report
+from shoal.api.facade.status.wrong_key import drop_remedy
 from shoal.api.facade.tokens import Tokens
 from shoal.node.cluster.license import WARN_BEFORE_S as LICENSE_NOTICE_S
 from shoal.node.cluster.operator_key import operator_key
 from shoal.node.node import Node
 from shoal.node.runtime.host import wall_time
+from shoal.node.tls.authority import OUT_OF_CONTACT
 from shoal.node.transport.driver import VERY_LATE_S
 from shoal.node.transport.path_check import PathCheck
 from shoal.protocol.catalog.read_policy import Api, Result
+from shoal.protocol.escape import fit
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.protocol.license.utc_time import DAY_S, format_utc
 from shoal.protocol.path_condition import PathCondition
@@ -84,8 +87,8 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
         _changes(node),
         _bugs(node, now),
         _operation(node, facade),
-        _authority(node, facade, now),
-        _renewal(facade, now),
+        _authority(facade, now),
+        _renewal(facade, now, is_unjoined=is_unjoined),
         _expiries(facade, now),
     )
     serves_http = bool(node.engine.local.record.capabilities & EXPORTS_CATALOG)
@@ -108,7 +111,7 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
 
 def _problem(kind: Kind, text: str, *, is_critical: bool = False) -> Problem:
     encodable = text.encode(errors="replace").decode()  # a file name need not be valid Unicode
-    return Problem(kind.value, encodable[:TEXT_LENGTH_MAX], is_critical)
+    return Problem(kind.value, fit(encodable, TEXT_LENGTH_MAX), is_critical)
 
 
 def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
@@ -117,14 +120,14 @@ def _membership(node: Node, facade: Subjects) -> Iterator[Problem]:
     elif conflict := node.streams.address_conflict.reason:
         yield _problem(Kind.ADDRESS_CONFLICT, conflict, is_critical=node.membership.live_count <= 1)
     elif node.membership.live_count <= 1 and (rejection := node.streams.refusals.latest):
-        yield _problem(Kind.NOT_JOINED, rejection, is_critical=True)
-    elif node.is_isolated:
+        yield _problem(Kind.NOT_JOINED, drop_remedy(rejection), is_critical=True)
+    elif node.completeness.is_isolated:
         yield _problem(Kind.ISOLATED, "isolated from the cluster, whose state is unknown", is_critical=True)
     elif node.unjoined_reason and not any(one.status is Status.FAILED for one in facade.members.all()):
         serves_lists = not node.completeness.decide(Api.DIALECT, Result.LIST).error
         is_on_its_own = node.membership.live_count <= 1 and serves_lists
         effect = "; it lists only its own services" if is_on_its_own else ""
-        yield _problem(Kind.NOT_JOINED, node.unjoined_reason + effect, is_critical=True)
+        yield _problem(Kind.NOT_JOINED, drop_remedy(node.unjoined_reason) + effect, is_critical=True)
     elif node.address_watch.seems_unreachable and PathCondition.TCP_ONLY in node.engine.faulty_paths.values():
         yield _problem(Kind.ADDRESS_UNREACHABLE, f"unreachable at its advertised address, {node.address}")
     elif node.is_partial and not node.membership.facts.is_full:
@@ -202,7 +205,7 @@ def _operation(node: Node, facade: Subjects) -> Iterator[Problem]:
             yield _problem(Kind.WEBHOOK_BACKLOG, f"handler {name} has a backlog of undelivered events")
 
 
-def _authority(node: Node, facade: Subjects, now: float) -> Iterator[Problem]:
+def _authority(facade: Subjects, now: float) -> Iterator[Problem]:
     renewal = facade.renewal
     if renewal is None:
         return
@@ -212,15 +215,16 @@ def _authority(node: Node, facade: Subjects, now: float) -> Iterator[Problem]:
         yield _problem(Kind.CA_NOT_VALID, text, is_critical=True)
     elif now >= expires_at:
         yield _problem(Kind.CA_NOT_VALID, f"the cluster's CA expired on {_format_day(expires_at)}", is_critical=True)
-    may_miss_members = node.is_partial or node.is_waiting or node.unjoined_reason or facade.away_reason
-    if not may_miss_members and not renewal.knows_signer:
+    if not renewal.may_miss_members() and not renewal.knows_signer:
         yield _problem(Kind.NO_SIGNER, "no member has the CA's key, so certificates are neither issued nor renewed")
 
 
-def _renewal(facade: Subjects, now: float) -> Iterator[Problem]:
+def _renewal(facade: Subjects, now: float, *, is_unjoined: bool) -> Iterator[Problem]:
     """Report a late renewal. One that is less than a day late is not, so that a signer can be down for maintenance."""
     renewal = facade.renewal
     if renewal is None or not renewal.is_late:
+        return
+    if is_unjoined and renewal.failure == OUT_OF_CONTACT:  # a symptom of the failed join
         return
     if renewal.is_for_this_host and renewal.lacks_offered_host:
         text = f"the HTTPS certificate lacks the address that Prometheus scrapes ({renewal.failure})"
