@@ -9,6 +9,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.budget import Budget
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.context import Context
+from shoal.protocol.swim.detector.probe_log import ProbeLog
 from shoal.protocol.swim.effects import Dial, Send, StreamClose
 from shoal.protocol.swim.gossip.gossiper import Gossiper
 from shoal.protocol.swim.timers import Timer
@@ -56,6 +57,8 @@ class Pinger:
     def __init__(self, context: Context, gossip: Gossiper) -> None:
         self._context = context
         self._gossip = gossip
+        self.probe_log = ProbeLog(context.settings.probe_interval_s)
+        """The prober writes it. It is kept here because it also needs the acks that nobody awaits."""
         self._outstanding: dict[int, tuple[MemberId, Responded]] = {}
         self._dials: dict[int, Dialed] = {}
         self._relays: list[MemberId] = []
@@ -168,6 +171,8 @@ class Pinger:
 
     def handle_response(self, now: float, sender: MemberId, number: int, result: PathResult) -> bool:
         """Handle an ack or a nack. Return whether it was awaited."""
+        if result is PathResult.ACK:
+            self.probe_log.record_ack(sender, number)
         request = self._outstanding.get(number)
         return request is not None and request[1](now, sender, result)
 
