@@ -55,6 +55,8 @@ class CommandGroup(click.Group):
         if args and args[0] in LIST_WORDS and "list" in self.list_commands(ctx):
             args = ["list", *args[1:]]
         if args and not args[0].startswith("-") and args[0] not in self.list_commands(ctx):
+            if ctx.resilient_parsing:  # Tab after a typo: offer nothing, and print no error into the command line
+                return args[0], click.Command(args[0], add_help_option=False), []
             self.refuse(ctx, args[0])
         return super().resolve_command(ctx, args)
 

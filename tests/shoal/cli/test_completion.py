@@ -1,6 +1,7 @@
 """Shell completion of commands, and of names that the agent knows."""
 
 import os
+import shutil
 import socket
 import sys
 import time
@@ -37,6 +38,9 @@ NAMES = {
     "--token t me": ["members"],
     "token rev": ["revoke"],
     "me": ["members"],
+    "membrs ": [],
+    "membrs --": [],
+    "peers dlete n": [],
 }
 """The expected completions for each command line."""
 
@@ -141,3 +145,34 @@ def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent
     patient = "from shoal.cli import completion; completion.TIMEOUT_S = 30\n"  # for a busy machine
     assert press_tab("explain n", patient) == ([f"plain,n{number}" for number in (1, 2, 3)], "True")
     assert press_tab("") == ([f"plain,{name}" for name in COMMANDS], "False")
+
+
+@pytest.mark.end_to_end
+@pytest.mark.skipif(not shutil.which("bash"), reason="needs bash")
+@pytest.mark.parametrize(
+    ("words", "replaced", "expected"),
+    [
+        (["--http", " 127.0.0.1", ":", "PORT", " services", " w"], "w", ["web", "web:a"]),
+        (["services", " --http", "=", "http", ":", "//127.0.0.1", ":", "PORT", " "], "", ["web", "web:a"]),
+        (["services", " --http", " 127.0.0.1", ":", "PORT", " web", ":"], "", ["a"]),
+        (["--http", " 127.0.0.1", ":", "PORT", " wait", " --service", "=", "web", ":"], "", ["a"]),
+    ],
+)
+def test_bash_completion_rejoins_the_words_that_bash_splits(agent, closed_address, tmp_path, words, replaced, expected):
+    """`words` are as bash splits the line, and `replaced` is the text that it replaces with a completion."""
+    agent.answer("GET /v1/cluster/services", {"services": [{"name": "web"}, {"name": "web:a"}]})
+    patient = "from shoal.cli import completion, main; completion.TIMEOUT_S = 30; main()"
+    (tmp_path / "shoal").write_text(f'#!/bin/sh\nexec "{sys.executable}" -c "{patient}" "$@"\n')
+    (tmp_path / "shoal").chmod(0o700)
+    words = [word.replace("PORT", agent.url.rpartition(":")[2]) for word in words]
+    script = """
+        eval "$(_SHOAL_COMPLETE=bash_source shoal 2>/dev/null)" 2>/dev/null
+        COMP_LINE=$1 COMP_POINT=${#1} COMP_WORDS=(shoal "${@:3}") COMP_CWORD=$(($# - 2))
+        _shoal_completion shoal "$2"
+        printf '%s\\n' "${COMPREPLY[@]}"
+    """
+    path = f"{tmp_path}:{os.environ['PATH']}"
+    environ = os.environ | {"PATH": path, "HOME": str(tmp_path), "SHOAL_HTTP_ADDR": str(closed_address)}
+    line = f"shoal {''.join(words)}"
+    done = programs.run("bash", "-c", script, "bash", line, replaced, *map(str.strip, words), env=environ)
+    assert (done.stdout.split(), done.stderr) == (expected, "")
