@@ -51,3 +51,10 @@ def test_columns_stay_aligned(run_in_latin_1, agent):
     agent.answer("GET /v1/cluster/services", services_response(*services))
     _, first, second = run_in_latin_1("services").splitlines()
     assert first.rindex(b" 7") == second.rindex(b" 7")
+
+
+def test_members_has_the_same_fields_in_every_line_of_a_pipe(run_in_latin_1, agent):
+    members = member(ID_1, "n1", is_local=True, tags={"a": "b"}), member(ID_2, "n2", rtt_s=0.002, tags={"a": "b"})
+    agent.answer("GET /v1/cluster/members", listing(*members))
+    assert [len(line.split()) for line in run_in_latin_1("members").splitlines()] == [6, 6, 6]
+    assert b"n1 *" in run_in_latin_1("members", is_terminal=True)

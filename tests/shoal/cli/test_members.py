@@ -37,7 +37,7 @@ def test_members_prints_aligned_text_into_a_pipe(agent: FakeAgent, run: Run) -> 
         lines[0].index("Status")
     }
     assert "rack=a1,role=web" in lines[1]
-    assert "1.2 ms" in lines[2]
+    assert "1.2ms" in lines[2]
     assert "\x1b" not in result.stdout
 
 
