@@ -1,5 +1,7 @@
 """Commands that Shoal prints can be pasted into a shell in any directory, whatever their paths contain."""
 
+import io
+import logging
 import os
 import re
 import shlex
@@ -12,14 +14,17 @@ import pytest
 from click.testing import CliRunner
 
 from shoal.benchmarks.check.baseline import BadBaseline, read_baseline
-from shoal.cli.root import shoal
-from shoal.cli.up_screen import ClusterLines
+from shoal.cli.root import Failure, shoal
+from shoal.cli.up_screen import ClusterLines, LiveCluster
+from shoal.node.process import log
+from shoal.node.process.shell import quote_path
 from shoal.node.storage.file_access import explain_exposure
 from shoal.simulations.cli.root import simulations
 from shoal.up.child import ChildAgent
 from shoal.up.cluster import LocalCluster, _write_environment
 
 AWKWARD = "it's my --dir $HOME (1)"
+HARD_NAMES = [AWKWARD, "back\\slash", "tick` and `two  spaces", "wide\u3000space", "end\\", "100%\u00a0!", "魚" * 30]
 
 
 def paste(command: str, cwd: Path) -> str:
@@ -83,3 +88,70 @@ def test_replay_runs_elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     output = CliRunner().invoke(simulations, ["run", "steady", "--nodes", "3", "--duration", "2"]).output
     (digest,) = re.findall(r"digest +\w+", output)
     assert digest in paste(output.partition("replay: ")[2], tmp_path)
+
+
+def command_in(message: str) -> str:
+    """Return what a user would copy: everything from the first command to the last backtick."""
+    return message.partition("run `")[2].rpartition("`")[0]
+
+
+@pytest.mark.parametrize("name", HARD_NAMES)
+def test_command_in_an_error_survives_a_narrow_terminal(tmp_path, monkeypatch, capsys, name):
+    monkeypatch.setenv("COLUMNS", "30")
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    Failure(f"/{name} isn't right:\x1b run `printf %s {quote_path(f'/{name}')}`, and try again").show()
+    printed = capsys.readouterr().err
+    assert "\x1b" not in printed
+    assert paste(printed[printed.index("`printf") + 1 : printed.rindex("`")], tmp_path) == f"/{name}"
+
+
+@pytest.mark.parametrize("name", HARD_NAMES)
+def test_command_in_the_log_works(tmp_path, name):
+    record = logging.makeLogRecord({"msg": f"run `printf %s {quote_path(name)}`", "levelname": "INFO"})
+    assert paste(command_in(log._TextFormatter().format(record)), tmp_path) == name
+
+
+@pytest.mark.parametrize("name", HARD_NAMES)
+def test_advice_of_init_moves_the_old_settings(tmp_path, name):
+    (tmp_path / name).mkdir()
+    (tmp_path / name / "shoal.toml").write_text("name = 'old'")
+    paste(command_in(CliRunner().invoke(shoal, ["init", str(tmp_path / name)]).output), tmp_path)
+    assert [path.name for path in (tmp_path / name).iterdir()] == ["shoal.toml.old"]
+
+
+@pytest.mark.parametrize("name", ["~nobody", "'quoted'"])
+def test_relative_path_means_the_same_to_the_next_command(tmp_path, monkeypatch, name):
+    monkeypatch.chdir(tmp_path)
+    output = CliRunner().invoke(shoal, ["keys", "new", f"./{name}"]).output
+    again = CliRunner().invoke(shoal, ["keys", "new", shlex.split(output.split("`")[1])[-1]])
+    assert "exists" in again.output
+
+
+@pytest.mark.parametrize("width", [40, 61, 80])
+@pytest.mark.parametrize("name", ["T", *HARD_NAMES])
+def test_hints_of_up_work_on_a_small_terminal(tmp_path, monkeypatch, name, width):
+    """The directory is longer than a line, as a Mac's temporary directory nearly is."""
+    base = tmp_path / "zyxvpxvq6csfxvn_n0000000000000" / name
+    base.mkdir(parents=True)
+    (base / "shoal").write_text('#!/bin/sh\nprintf "%s\\n" "$@"\n')
+    (base / "shoal").chmod(0o700)
+    monkeypatch.setattr(sys, "argv", [str(base / "shoal"), "up"])
+    children = [ChildAgent(name, base, ("--key-file", str(base / "key"))) for name in ("n1", "n2")]
+    children[0].process = SimpleNamespace(poll=lambda: None)
+    children[1].process = SimpleNamespace(poll=lambda: -9)
+    _write_environment(children[0])
+    states = [SimpleNamespace(responds=False, awareness=0)] * 2
+    hints = list(LocalCluster(SimpleNamespace(children=children), None, None)._hints(states))
+
+    screen = LiveCluster()
+    screen.console.size = (width, 40 if width < 80 else 24)
+    screen.console.file = io.StringIO()
+    screen.show([], hints)
+    screen.close()
+    output = screen.console.file.getvalue()
+
+    assert len(output.splitlines()) <= screen.console.height
+    (export,) = re.findall(r"^  \. (?:.*\\\n)*.*", output, re.MULTILINE)
+    assert paste(f'{export}; echo "$SHOAL_DATA_DIR"', tmp_path) == f"{base / 'n1'}\n"
+    words = paste(output.partition("to restart it:\n")[2], tmp_path).splitlines()
+    assert {"agent", "n2", str(base / "n2"), str(base / "key")} <= set(words)

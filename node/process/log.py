@@ -1,5 +1,6 @@
 """The agent's log: one line per event, as text or, with `--log-json`, as a JSON object."""
 
+import codecs
 import json
 import logging
 import sys
@@ -7,7 +8,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 from shoal.node.process.log_queue import Handoff, StandardStreamHandler
-from shoal.protocol.escape import escape, escape_json, quote
+from shoal.node.process.shell import escape_message
+from shoal.protocol.escape import escape, escape_json, escape_json_to_ascii, quote
 from shoal.protocol.swim.effects import Change, ChangeKind, Traced
 from shoal.protocol.swim.values.evidence import Cause
 from shoal.protocol.ulid import MemberId, format_ulid
@@ -46,7 +48,7 @@ for _logger in map(logging.getLogger, LOGGERS):
 def configure(level: str, *, as_json: bool) -> None:
     """Send all of `shoal.*` to standard error, or as JSON lines to standard output."""
     handler = StandardStreamHandler(sys.stdout if as_json else sys.stderr)
-    handler.setFormatter(_JsonFormatter() if as_json else _TextFormatter())
+    handler.setFormatter(_JsonFormatter(sys.stdout.encoding or "utf-8") if as_json else _TextFormatter())
     logger = logging.getLogger("shoal")
     logger.handlers[:] = [handler]
     logger.propagate = False
@@ -144,7 +146,7 @@ class _TextFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return time, level, event or message, and fields as key=value."""
         fields: dict[str, object] = getattr(record, FIELDS, {})
-        text = f"{_time(record)} {record.levelname:7} {escape(headline(record))}{_format_fields(fields)}"
+        text = f"{_time(record)} {record.levelname:7} {escape_message(headline(record))}{_format_fields(fields)}"
         if record.exc_info:
             trace = self.formatException(record.exc_info).split("\n")
             text += "".join(f"\n{TRACE_MARGIN}{escape(line)}" for line in trace)
@@ -152,6 +154,12 @@ class _TextFormatter(logging.Formatter):
 
 
 class _JsonFormatter(logging.Formatter):
+    """Formats a record as JSON. Unless the stream is UTF-8 it writes ASCII, which suits a reader in any locale."""
+
+    def __init__(self, encoding: str = "utf-8") -> None:
+        super().__init__()
+        self._is_utf8 = codecs.lookup(encoding).name == "utf-8"
+
     def format(self, record: logging.LogRecord) -> str:
         """Return one object: time, level, then the event's fields or a message."""
         entry: dict[str, object] = {"time": _time(record), "level": record.levelname.lower()}
@@ -159,4 +167,5 @@ class _JsonFormatter(logging.Formatter):
         entry |= fields or {"logger": record.name, "message": record.getMessage()}
         if record.exc_info:
             entry["exception"] = self.formatException(record.exc_info)
-        return escape_json(_encode_json(entry))
+        line = escape_json(_encode_json(entry))
+        return line if self._is_utf8 else escape_json_to_ascii(line)

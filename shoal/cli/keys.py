@@ -10,7 +10,7 @@ from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import PathParam, operator_option
 from shoal.cli.root import Failure
-from shoal.cli.session import Session, agent_command
+from shoal.cli.session import Session, agent_command, suggest_command
 from shoal.client.http import KEY_CHANGE_TIMEOUT_S, ROTATE_TIMEOUT_S
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
@@ -183,7 +183,8 @@ def add(session: Session, operator_key: Path | None) -> None:
     key_id = response["id"]
     session.report(
         response,
-        f"added key {key_id}; once `shoal keys list` shows that every member has it, run `shoal keys use {key_id}`",
+        f"added key {key_id}; once {suggest_command('keys', 'list')} shows that every member has it, "
+        f"run {suggest_command('keys', 'use', key_id)}",
     )
 
 

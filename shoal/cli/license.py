@@ -87,7 +87,7 @@ def issue(
     if new_issuer is not None:
         print_text(f"wrote {new_issuer}; this key signs licenses, so keep it secret and off the nodes")
     print_text(f"wrote {file}: license {made.license_id} for {_nodes(made.max_nodes)}, {made.describe_expiry()}")
-    print_text(f"start each node with --license {quote_path(file)} --license-issuer {_as_json(made)['issuer']}")
+    print_text(f"start each node with `--license {quote_path(file)} --license-issuer {_as_json(made)['issuer']}`")
 
 
 @license.command(short_help="Show the agent's license, or a license file.")

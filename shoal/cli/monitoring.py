@@ -3,11 +3,11 @@
 from pathlib import Path
 
 import click
-from click.core import ParameterSource
 
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import PathParam
-from shoal.cli.session import AGENT_OPTIONS, Session, agent_command
+from shoal.cli.session import Session, agent_command, repeat_connection_options
+from shoal.node.process.shell import escape_message
 from shoal.protocol.address import split_host_port
 from shoal.protocol.escape import escape
 
@@ -68,7 +68,7 @@ def monitoring(session: Session, directory: Path | None, addresses: tuple[str, .
     ca_file = ctx.params["ca_file"]
     survey = survey_cluster(session.client, ca_file, has_client_certificate=has_client_certificate, addresses=addresses)
     outcomes = write_directory(directory, render_files(survey))
-    steps = list(list_steps(survey, directory, outcomes, _repeat_connection_options(ctx)))
+    steps = list(list_steps(survey, directory, outcomes, repeat_connection_options(ctx)))
     warnings = list(list_warnings(survey))
 
     if session.as_json:
@@ -82,18 +82,4 @@ def monitoring(session: Session, directory: Path | None, addresses: tuple[str, .
         print_text(f"shoal: warning: {escape(warning)}", err=True)
     print_text("\nNext steps:")
     for number, step in enumerate(steps, start=1):
-        print_text(f"{number}. {escape(step)}", hanging=3)
-
-
-def _repeat_connection_options(ctx: click.Context) -> str:
-    """Return the connection options of this command line for use in another, except for a token."""
-    from shoal.node.process.shell import quote_path
-
-    repeatable = AGENT_OPTIONS - {"token"}
-    words = []
-    for option in ctx.command.params:
-        name = option.name or ""
-        is_typed = ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE
-        if name in repeatable and is_typed and ctx.params[name]:
-            words += [option.opts[0], quote_path(ctx.params[name])]
-    return " ".join(words)
+        print_text(f"{number}. {escape_message(step)}", hanging=3)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from shoal.node.clock import HOUR_S, MINUTE_S
+from shoal.node.process.shell import COMMAND
 from shoal.protocol.escape import escape, escape_json, escape_json_to_ascii
 from shoal.protocol.license.utc_time import DAY_S, SECOND_MS, parse_utc
 
@@ -35,7 +36,7 @@ SECONDS_MAX = 253_402_300_800
 """The year 10000. Larger times and durations are shown as unknown."""
 UNKNOWN = "-"
 NO_REASON = "no reason given"
-PIECE = re.compile(r"[^ `]*`[^`]*`[^ ]*|[^ ]+")
+PIECE = re.compile(rf"[^ `]*{COMMAND.pattern}[^ ]*|[^ ]+")
 """Text that is never wrapped: a word, or a command in backticks with its adjacent punctuation."""
 HANGING = 2
 """The indent of continuation lines."""

@@ -49,12 +49,18 @@ def is_id(text: str) -> bool:
 
 
 def find_id(session: Session, text: str) -> str:
-    """Return the ID for an ID or a name. Raises Failure if the name is unknown or ambiguous."""
-    return text if is_id(text) else _find(session, text, session.client.members())[0]
+    """Return the ID for an ID or a name. Raises Failure if the name is unknown, ambiguous or no longer a peer's."""
+    if is_id(text):
+        return text
+    listed = session.client.members()
+    peer_id, _ = _find(session, text, listed)
+    if any(row["id"] == peer_id and row["status"] == "left" for row in listed["members"]):
+        raise Failure(f"{text} has left, so it is no longer a peer: see `shoal members --detailed`")
+    return peer_id
 
 
 def confirm_id(session: Session, text: str, answer: str | None) -> str:
-    """Like `find_id`, but a name must be confirmed, either at a prompt or by passing its ID as `answer`."""
+    """Return the ID of a member, which may have left. A name is confirmed at a prompt, or by its ID as `answer`."""
     if is_id(text):
         if answer is not None and answer.upper() != text.upper():
             raise Failure(f"--yes {answer} does not match {text}: nothing was done")
@@ -143,17 +149,21 @@ def _is_interactive() -> bool:
 
 
 def _find(session: Session, name: str, listed: MembersAnswer) -> tuple[str, str]:
-    """Find a peer by the display name that `shoal peers list` shows, or by any form of its member name."""
+    """Find a member by the display name that `shoal peers list` shows, or by any form of its member name."""
     rows = fetch_peers(session.client)
     ids_found = [row.get("id") for row in rows if row.get("name") == name]
     member = find_member(name, listed["members"])
     # A name that a list shows exactly wins over a derived form, such as `name.region`.
     if member is not None and (member["name"] == name or not ids_found):
         ids_found.append(member["id"])
-    found = [row for row in rows if row.get("id") in ids_found]
-    peers = [(str(row.get("id")), str(row.get("address"))) for row in found]
+    addresses = {row["id"]: row["address"] for row in listed["members"] if row["status"] == "left"}
+    addresses |= {str(row.get("id")): str(row.get("address")) for row in rows}
+    peers = [(id, address) for id, address in addresses.items() if id in map(str, ids_found)]
     if not peers:
-        raise Failure(f"no peer is named {name!r}: `shoal peers list` lists them")
+        raise Failure(
+            f"no member is named {name!r}: `shoal members` lists them. For a host that is no longer listed, "
+            "`shoal history NAME --json` shows the ID, and `shoal peers revoke ID` revokes it"
+        )
     if len(peers) > 1:
         ids = ", ".join(f"{id} at {address}" for id, address in peers)
         raise Failure(f"{len(peers)} peers are named {name!r}: pass an ID ({ids})")

@@ -1,22 +1,25 @@
 """The top-level command: the command table and error reporting."""
 
+import errno
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, NoReturn
 
 import click
 
 from shoal.cli.lazy_group import LIST_WORDS, LazyGroup, Table, long_flags, print_option, split_shared_options
 from shoal.cli.output import escape_unencodable_output, json_option, print_json, print_text
+from shoal.node.process.shell import escape_message
 from shoal.node.process.startup_gc import resume_gc
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.escape import escape
 
 EXIT_FAILED = 1
+FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+"""A write has hit the limit of the disk, the quota or the file size."""
 _ARGUMENTS = "shoal.arguments"
 """The key of the command line in click's `Context.meta`."""
 PYTHON_VERSION = sys.version.split()[0]
@@ -122,7 +125,7 @@ class Failure(click.ClickException):
     exit_code = EXIT_FAILED
 
     def show(self, file: Any = None) -> None:
-        print_text(f"shoal: {escape(self.format_message())}", err=True)
+        print_text(f"shoal: {escape_message(self.format_message())}", err=True)
 
 
 @contextmanager
@@ -234,10 +237,28 @@ def version(as_json: bool) -> None:
 def run(arguments: Sequence[str] | None = None) -> NoReturn:
     """Run one command line (default: the process's own) and exit with its code."""
     escape_unencodable_output()
+    if "_SHOAL_COMPLETE" in os.environ:
+        from click.shell_completion import add_completion_class
+
+        from shoal.cli.bash_completion import WholeWordComplete
+
+        add_completion_class(WholeWordComplete)
     try:
         shoal.main(args=arguments, prog_name="shoal")
     except KeyboardInterrupt:
         sys.exit(EXIT_INTERRUPTED)
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # else the flush at exit complains again
-        sys.exit(EXIT_FAILED)
+        _exit_without_flushing()
+    except OSError as error:
+        if error.errno not in FULL_ERRORS:
+            raise
+        with suppress(OSError):  # standard error may be on the same disk
+            Failure(f"write error: {error.strerror}").show()
+        _exit_without_flushing()
+
+
+def _exit_without_flushing() -> NoReturn:
+    """Discard the output that could not be written. Otherwise the flush at exit would complain again."""
+    for stream in filter(None, (sys.stdout, sys.stderr)):
+        os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+    sys.exit(EXIT_FAILED)

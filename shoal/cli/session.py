@@ -22,8 +22,8 @@ from shoal.client.response import Cause, Response, find_cause
 from shoal.client.token_file import find_owning_directory, find_token
 from shoal.client.tolerant import read_tolerantly
 from shoal.node.config.text import BLANKS
+from shoal.node.process.shell import escape_message, quote_path, quote_word
 from shoal.node.version import VERSION
-from shoal.protocol.escape import escape
 
 T = TypeVar("T")
 
@@ -74,7 +74,7 @@ class Session:
         if self.as_json:
             print_json(response)
         else:
-            print_text(escape(message))
+            print_text(escape_message(message))
 
 
 def agent_command(function: Callable[..., None]) -> Callable[..., None]:
@@ -169,6 +169,24 @@ _OPTIONS = (
 )  # fmt: skip
 AGENT_OPTIONS = frozenset({"url", "token", "token_file", "data_dir", "ca_file", "client_cert", "client_key"})
 """The parameter names of these options."""
+
+
+def repeat_connection_options(ctx: click.Context) -> str:
+    """Return the connection options of this command line for use in another, except for a token."""
+    repeatable = AGENT_OPTIONS - {"token"}
+    words = []
+    for option in ctx.command.params:
+        name = option.name or ""
+        is_typed = ctx.get_parameter_source(name) is ParameterSource.COMMANDLINE
+        if name in repeatable and is_typed and ctx.params[name]:
+            words += [option.opts[0], quote_path(ctx.params[name])]
+    return " ".join(words)
+
+
+def suggest_command(*words: str) -> str:
+    """Return a `shoal` command for a message, in backticks. It reaches the same agent as the running command."""
+    connection = repeat_connection_options(click.get_current_context())
+    return "`{}`".format(" ".join(filter(None, ("shoal", connection, *map(quote_word, words)))))
 
 
 def name_commands(message: str) -> str:

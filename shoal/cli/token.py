@@ -11,8 +11,9 @@ from shoal.cli.lazy_group import CommandGroup
 from shoal.cli.output import print_json, print_text
 from shoal.cli.parameter import NEVER, PathParam, read_lifetime_ms
 from shoal.cli.root import Failure
-from shoal.cli.session import Session, agent_command
+from shoal.cli.session import Session, agent_command, suggest_command
 from shoal.client.error import RefusedError
+from shoal.node.process.shell import escape_message
 from shoal.protocol.escape import escape
 
 CLUSTER_LIFETIME = "90d"
@@ -80,9 +81,9 @@ def create(
     until = f"; it expires at {response['expires_at']}" if response.get("expires_at") else ""
     note = (
         f"copy the secret now, because it will not be shown again{until}. Pass it in SHOAL_TOKEN or --token, "
-        f"and revoke it with `shoal token revoke {response.get('id')}`"
+        f"and revoke it with {suggest_command('token', 'revoke', str(response.get('id')))}"
     )
-    print_text(escape(note), err=True)
+    print_text(escape_message(note), err=True)
 
 
 def _warn_of_missing_reads(scopes: list[str]) -> None:

@@ -1,11 +1,12 @@
 """The display of `shoal up`: a live table on a terminal, and one line per change in a pipe."""
 
+import re
 import shutil
 from collections.abc import Sequence
 
 import click
 
-from shoal.cli.output import LiveTable, is_terminal, print_table, print_timed
+from shoal.cli.output import LiveTable, fold, is_terminal, print_table, print_timed
 from shoal.protocol.escape import escape
 from shoal.up.cluster import ClusterScreen
 from shoal.up.watch import ClusterRow
@@ -18,7 +19,11 @@ WIDE = 106
 FRAME_HEIGHT = 3
 """Lines besides rows and hints: the headings, a blank line and the cursor's line."""
 ROWS_MIN = 8
-"""This many rows are shown even if the hints then do not fit."""
+"""This many rows are shown even if some hints then have to go."""
+HINTS_KEPT = 2
+"""The first hints say how to stop the cluster and how to reach it, so they stay on a short terminal."""
+SHELL_PIECE = re.compile(r"""(?P<quoted>'[^']*')|"[^"]*"|.""")
+"""The parts of a command as `quote_word` writes it. Only one in single quotes is split further."""
 
 
 class ClusterLines(ClusterScreen):
@@ -50,9 +55,9 @@ class LiveCluster(LiveTable, ClusterScreen):
 
     def show(self, rows: Sequence[ClusterRow], hints: Sequence[str]) -> None:
         width, height = self.console.size
-        hints = [line for hint in hints for line in hint.split("\n")]
-        shown, note = choose_rows(rows, max(ROWS_MIN, height - len(hints) - FRAME_HEIGHT))
-        self.draw(*table_cells(shown, width), [*note, "", *hints])
+        lines = fit_hints(hints, width, height - FRAME_HEIGHT - min(len(rows), ROWS_MIN))
+        shown, note = choose_rows(rows, max(ROWS_MIN, height - len(lines) - FRAME_HEIGHT))
+        self.draw(*table_cells(shown, width), [*note, "", *lines])
 
 
 class FinalTable(ClusterScreen):
@@ -67,6 +72,41 @@ def open_screen(*, is_silent: bool) -> ClusterScreen:
     if is_silent:
         return FinalTable()
     return LiveCluster() if is_terminal() else ClusterLines()
+
+
+def fit_hints(hints: Sequence[str], width: int, height: int) -> list[str]:
+    """Return the lines of the hints that fit on a terminal.
+
+    Whole hints are dropped, the earlier ones first. The terminal would cut off the end, where the restart command is.
+    """
+    blocks = [[part for line in hint.split("\n") for part in _fit_line(line, width)] for hint in hints]
+    while len(blocks) > HINTS_KEPT + 1 and sum(map(len, blocks)) > height:
+        del blocks[HINTS_KEPT]
+    return [line for block in blocks for line in block]
+
+
+def _fit_line(line: str, width: int) -> list[str]:
+    """Wrap a line of a hint. An indented line is a command, and is continued with backslashes."""
+    from rich.cells import cell_len
+
+    if not line.startswith(" "):
+        return fold(line, width)
+    if cell_len(line) <= width:
+        return [line]
+    lines = [""]
+    for found in SHELL_PIECE.finditer(line.removesuffix("\\")):
+        quote = "'" if found["quoted"] else ""
+        for index, piece in enumerate(found[0][1:-1] or [""] if quote else [found[0]]):
+            # Within single quotes a backslash is literal, so each line closes its own. Nothing can be indented either.
+            start = lines[-1].removesuffix(quote) if index else lines[-1] + quote
+            if cell_len(start + piece + quote) < width:
+                lines[-1] = start + piece + quote
+            else:
+                lines[-1] += "\\"
+                lines.append(quote + piece + quote)
+    if line.endswith("\\"):
+        lines[-1] += "\\"
+    return lines
 
 
 def choose_rows(rows: Sequence[ClusterRow], count_max: int) -> tuple[Sequence[ClusterRow], list[str]]:

@@ -192,3 +192,12 @@ def test_failures_from_before_the_join_are_not_warnings() -> None:
         ["INFO", "member-failed"],
         ["WARNING", "member-failed"],
     ]
+
+
+@pytest.mark.parametrize("encoding", ["latin-1", "ascii", "utf-8"])
+def test_json_log_is_json_under_any_locale(monkeypatch, encoding):
+    stdout = io.TextIOWrapper(io.BytesIO(), encoding, "backslashreplace", write_through=True)
+    monkeypatch.setattr("sys.stdout", stdout)
+    log.configure("info", as_json=True)
+    logging.getLogger("shoal.agent").info("é✓🐟")
+    assert json.loads(stdout.buffer.getvalue().decode())["message"] == "é✓🐟"

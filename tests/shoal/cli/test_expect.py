@@ -1,5 +1,8 @@
 """`shoal expect` says what it has set, what that replaces, and whether it looks like a mistake."""
 
+import subprocess
+from urllib.parse import quote, unquote
+
 import pytest
 
 PATH = "/v1/cluster/expectations"
@@ -68,3 +71,14 @@ def test_lost_service_is_known(run, agent):
 def test_service_that_is_never_expected_need_not_exist(run, agent):
     answer(agent, expectation(service="job", where="never"))
     assert not run("expect", "job", "--never").stderr
+
+
+@pytest.mark.parametrize("name", ["-web", "a\\b", "a`b c", "a\u3000b", "it's $HOME"])
+def test_undo_can_be_pasted(run, agent, name):
+    path = f"{PATH}/{quote(name, safe='')}"
+    answer(agent, expectation("dc1", service=name))
+    agent.answer(f"PUT {path}", expectation("dc1", service=name))
+    undo = run("expect", "--", name).stderr.partition("with `")[2].rpartition("`")[0]
+    words = subprocess.check_output(["sh", "-c", f'shoal() {{ printf "%s\\n" "$@"; }}; {undo}'], encoding="utf-8")
+    run(*words.splitlines())
+    assert (agent.last().method, unquote(agent.last().path)) == ("DELETE", f"{PATH}/{name}")

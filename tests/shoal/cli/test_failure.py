@@ -1,6 +1,9 @@
 """Agents that are absent, slow, broken, or another server: what each command prints."""
 
+import os
 import socket
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -274,3 +277,13 @@ def test_rejected_token_error_names_its_source(
     assert one_sentence(result.stderr)
     assert sentence.format(path=path) in result.stderr
     assert "Authorization" not in result.stderr
+
+
+@pytest.mark.end_to_end
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs a device that is always full")  # noqa: PTH110
+@pytest.mark.parametrize("words", ["version", "--help", "version 2>&1"])
+def test_output_to_a_full_disk_fails_with_one_line(words):
+    command = f'"$0" -m shoal >/dev/full {words}'
+    done = subprocess.run(["sh", "-c", command, sys.executable], capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert done.stderr == ("" if "2>" in words else "shoal: write error: No space left on device\n")

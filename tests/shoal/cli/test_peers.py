@@ -77,7 +77,7 @@ def test_peers_unknown_name_changes_nothing(agent: FakeAgent, run: Run, command:
     _listing(agent, member(ID_2, "n2"))
     result = run("peers", *command, name)
     assert (result.exit_code, result.stdout) == (1, "")
-    assert result.stderr == f"shoal: no peer is named {name!r}: `shoal peers list` lists them\n"
+    assert result.stderr.startswith(f"shoal: no member is named {name!r}: `shoal members` lists them")
     assert {(asked.method, asked.path) for asked in agent.asked} == {("GET", MEMBERS), ("GET", PEERS)}
 
 
@@ -103,6 +103,21 @@ def test_peers_are_found_by_member_name_and_by_display_name(agent: FakeAgent, ru
     for name in ("n2", "n2.global", "Rack 3"):
         assert ID_2 in run("peers", "get", name).stdout
         assert run("peers", "update", name, "--name", "x").exit_code == 0
+
+
+@pytest.mark.parametrize("name", ["n2", "n2.global", ID_2])
+def test_peers_delete_revokes_a_member_that_has_left(agent: FakeAgent, run: Run, name: str) -> None:
+    _listing(agent, member(ID_1, "n1", is_local=True), member(ID_2, "n2", "left"))
+    agent.answer(f"DELETE {PEERS}/{ID_2}", {"error": "there is no peer of this id", "code": "NOT_FOUND"}, 404)
+    agent.answer(f"POST {REVOCATIONS}", revocation(ID_2))
+    result = run("peers", "delete", name, "--yes", ID_2)
+    assert (result.exit_code, result.stdout) == (0, f"{ID_2} is revoked\n")
+    assert (agent.last().method, agent.last().path) == ("POST", REVOCATIONS)
+
+
+def test_peers_get_says_that_a_member_has_left(agent: FakeAgent, run: Run) -> None:
+    _listing(agent, member(ID_2, "n2", "left"))
+    assert "n2 has left" in run("peers", "get", "n2").stderr
 
 
 def test_display_name_wins_over_a_name_with_its_region(agent: FakeAgent, run: Run) -> None:
