@@ -121,7 +121,8 @@ async def test_grpc_is_tunneled(monkeypatch: pytest.MonkeyPatch) -> None:
     assert proxy.heads[0].startswith(b"connect web.test:99 ")
 
 
-async def test_socks_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("scheme", ["socks5", "socks5h", "SOCKS5H"])
+async def test_socks_proxy(monkeypatch: pytest.MonkeyPatch, scheme: str) -> None:
     """A SOCKS5 proxy gets the credentials and the unresolved name."""
     received, service = [], Server()
 
@@ -133,7 +134,8 @@ async def test_socks_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
         await stream.send_all(OK)
 
     async with grpc_server.serving(socks) as port:
-        monkeypatch.setenv("HTTP_PROXY", f"socks5://u:pw@127.0.0.1:{port}")
+        monkeypatch.setenv("HTTP_PROXY", f"{scheme}://u:pw@127.0.0.1:{port}")
+        assert find_proxy("http", "web.test:80").url.address == f"127.0.0.1:{port}"
         assert (await check_http(definition(http="http://web.test/health"))).status is CheckStatus.PASSING
     assert received == [b"\5\2\0\2", b"\1\1u\2pw", b"\5\1\0\3\x08web.test\0\x50"]
     assert service.heads[0].startswith(b"get /health ")
