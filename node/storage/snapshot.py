@@ -18,7 +18,6 @@ import io
 import os
 import sqlite3
 import struct
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -27,6 +26,7 @@ from typing import IO, NamedTuple
 
 from shoal.node.process.regular_file import open_file, read_start
 from shoal.node.storage.error import StoreError, store_errors
+from shoal.node.storage.file import has_unnamed_files
 from shoal.node.storage.schema import LOG_SUFFIX
 
 ATTEMPTS_MAX = 50
@@ -76,8 +76,9 @@ def load_snapshot(path: Path) -> sqlite3.Connection:
 def open_snapshot(path: Path, directory: Path | None = None) -> Iterator[tuple[IO[bytes], sqlite3.Connection]]:
     """Copy a database to a temporary file in `directory`, and yield that file and a read-only connection to it.
 
-    The copy contains keys. On Linux it loses its name before it is written, so not even kill -9 leaves it behind.
-    Elsewhere it keeps the name until the block ends, because Apple's SQLite fails on a file that was unlinked.
+    The copy contains keys. On Linux's local file systems it loses its name before it is written, so not even kill -9
+    leaves it behind. Elsewhere it keeps the name until the block ends, because Apple's SQLite fails on a file that was
+    unlinked, and so do shared folders such as those of WSL and 9p.
 
     Raises:
         StoreError: the database cannot be read.
@@ -88,7 +89,7 @@ def open_snapshot(path: Path, directory: Path | None = None) -> Iterator[tuple[I
         file = stack.enter_context(os.fdopen(os.dup(named.fileno()), "r+b"))
         uri = f"{Path(named.name).as_uri()}?mode=ro&nolock=1"  # network shares may not have locks
         connection = stack.enter_context(closing(sqlite3.connect(uri, uri=True)))
-        if sys.platform == "linux":
+        if has_unnamed_files(Path(named.name).parent):
             named.close()
         _copy_database(path, file)
         file.flush()

@@ -1,5 +1,6 @@
 """A snapshot has what SQLite would read, and is consistent whatever a writer does during the copy."""
 
+import errno
 import os
 import shutil
 import sqlite3
@@ -7,7 +8,6 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
@@ -118,12 +118,36 @@ def test_torn_log_is_read_as_by_sqlite(tmp_path, path, writer, seed):
     assert versions(load_snapshot(copy)) == versions(sqlite3.connect(copy))
 
 
-@pytest.mark.parametrize(("platform", "name_count"), [("linux", 0), ("darwin", 1)])
-def test_copy_has_a_name_only_while_apples_sqlite_needs_one(tmp_path, path, writer, monkeypatch, platform, name_count):
-    monkeypatch.setattr(snapshot, "sys", SimpleNamespace(platform=platform), raising=False)
+@pytest.mark.parametrize("name_count", [0, 1] if hasattr(os, "O_TMPFILE") else [1])
+def test_copy_has_a_name_only_while_apples_sqlite_needs_one(tmp_path, path, writer, monkeypatch, name_count):
+    if name_count:
+        monkeypatch.delattr(os, "O_TMPFILE", raising=False)  # as on macOS
     (tmp_path / "copies").mkdir()
     with snapshot.open_snapshot(path, tmp_path / "copies"):
         assert len(list((tmp_path / "copies").iterdir())) == name_count
+    assert not list((tmp_path / "copies").iterdir())
+
+
+def test_copy_keeps_its_name_on_a_shared_folder(tmp_path, path, writer, monkeypatch):
+    """9p has no unnamed files, and fails to truncate a file that was unlinked."""
+    real_open, real_copy = os.open, snapshot._copy_database
+
+    def open_named(name, flags, *args, **kwargs):
+        if hasattr(os, "O_TMPFILE") and flags & os.O_TMPFILE == os.O_TMPFILE:
+            raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+        return real_open(name, flags, *args, **kwargs)
+
+    def copy_to_named(source, copy):
+        if not os.fstat(copy.fileno()).st_nlink:
+            raise FileNotFoundError(errno.ENOENT, "No such file or directory")
+        real_copy(source, copy)
+
+    update(writer)
+    monkeypatch.setattr(os, "open", open_named)
+    monkeypatch.setattr(snapshot, "_copy_database", copy_to_named)
+    (tmp_path / "copies").mkdir()
+    with snapshot.open_snapshot(path, tmp_path / "copies") as (_, connection):
+        assert versions(connection) == versions(writer)
     assert not list((tmp_path / "copies").iterdir())
 
 
