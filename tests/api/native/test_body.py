@@ -74,4 +74,8 @@ def test_field_named_like_a_python_type_is_quoted_unchanged() -> None:
         == "Expected `string | null`, got `number` - at `$.int`"
     )
     assert use_json_types("Expected `int | float`, got `str`") == "Expected `number`, got `string`"
+    assert (
+        use_json_types("Expected `int | null`, got `float` - at `$.weights[...]`")
+        == "Expected `integer | null`, got `floating-point number` - at `$.weights[...]`"
+    )
     assert not set(JSON_TYPES) & set(JSON_TYPES.values())
