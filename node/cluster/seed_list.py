@@ -70,22 +70,29 @@ async def resolve_source(
     if errors:
         level = logging.DEBUG if has_joined and not failures else logging.WARNING
         _log.log(level, "skipped %d of the seeds in %s: %s", len(errors), label, (failures or errors)[0])
+    if max(len(entries), len(addresses)) > RESOLVED_MAX:
+        _log.warning("%s", _describe_excess(label))
     return addresses[:RESOLVED_MAX]
 
 
+def _describe_excess(label: str) -> str:
+    return f"only the first {RESOLVED_MAX:,} seeds in {label} are used: list fewer, since a node needs only one to join"
+
+
 def find_unusable_files(seeds: Iterable[str]) -> Iterator[str]:
-    """Yield the problem with each seed file that cannot be read. A missing one may simply not be written yet."""
+    """Yield the problem with each seed file that is unreadable or too long. A missing one may not be written yet."""
     for source in map(parse_source, seeds):
         if isinstance(source, Path):
             try:
-                _read_file(source)
+                if len(_read_file(source)) > RESOLVED_MAX:
+                    yield f"join: {_describe_excess(str(source))}"
             except InvalidRequest as error:
                 if not isinstance(error, NoSuchName):
                     yield f"join: {error}"
 
 
 def _read_file(path: Path) -> list[str]:
-    """Return the words of a seed file, without comments."""
+    """Return the distinct words of a seed file, without comments."""
     try:
         content = read_start(path, FILE_BYTES_MAX + 1)
     except OSError as error:
@@ -102,4 +109,5 @@ def _split_entries(content: bytes, label: str) -> list[str]:
     except EncodingError as error:
         raise InvalidRequest(f"{label} is {error}") from None
     words = (word for line in lines for word in line.partition("#")[0].replace(",", " ").split())
-    return list(filter(None, map(unquote, words)))  # also drops the byte order marks of concatenated files
+    entries = filter(None, map(unquote, words))  # also drops the byte order marks of concatenated files
+    return list(dict.fromkeys(entries))

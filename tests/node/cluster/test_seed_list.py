@@ -8,9 +8,9 @@ import trio
 
 from shoal import Config, open_node
 from shoal.api.facade import Facade
-from shoal.node.cluster.seed_list import FILE_BYTES_MAX, resolve_source
+from shoal.node.cluster.seed_list import FILE_BYTES_MAX, find_unusable_files, resolve_source
 from shoal.node.config.seed_source import SrvName, parse_source
-from shoal.node.transport.resolver import NoSuchName
+from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
 from tests.node.cluster.seed_sources import OWN, addresses, config, record_failures, resolve
@@ -141,3 +141,17 @@ async def test_a_member_does_not_warn_of_a_retired_name(tmp_path, caplog, entry,
     (tmp_path / "seeds").write_text(f"{OWN} {entry}")
     assert await resolve_source(tmp_path / "seeds", resolve, has_joined=has_joined) == [OWN]
     assert any(record.levelname == "WARNING" for record in caplog.records) == warns
+
+
+@pytest.mark.parametrize("extra", [0, 1])
+async def test_seeds_beyond_the_limit_are_reported(tmp_path, caplog, extra):
+    """A repeated entry does not count toward the limit."""
+
+    async def resolve_port(entry):
+        return [Address("127.0.0.1", int(entry.partition(":")[2]))]
+
+    file = tmp_path / "seeds"
+    file.write_text("host:1\n" * 10 + "".join(f"host:{n + 1}\n" for n in range(RESOLVED_MAX + extra)))
+    assert len(await resolve_source(file, resolve_port)) == RESOLVED_MAX
+    assert caplog.text.count("only the first 4,096") == extra
+    assert ["only the first 4,096" in line for line in find_unusable_files([f"file:{file}"])] == [True] * extra
