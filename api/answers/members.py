@@ -146,6 +146,8 @@ class ReloadAnswer(TypedDict):
     """One line for each change, as in the log: `tags.role: web -> api`, `service web: removed`."""
     restart: Sequence[str]
     """Changed settings that take effect only after a restart."""
+    overridden_tags: NotRequired[Mapping[str, str]]
+    """The configured tags that are not in effect, because they were changed or deleted at run time."""
 
 
 class EvictionAnswer(TypedDict):

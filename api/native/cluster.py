@@ -171,13 +171,14 @@ class ClusterRoutes(Handlers):
             report = await self._facade.reload()
         except InvalidRequest as refusal:
             raise Problem(422, "CONFIGURATION_REFUSED", str(refusal)) from None
-        return json_response(request, {"changes": report.changes, "restart": report.restart})
+        answer = {"changes": report.changes, "restart": report.restart, "overridden_tags": report.overridden_tags}
+        return json_response(request, answer)
 
     @operation(Scope.ADMIN, PRETTY, body=TagChange, answer=TagsAnswer)
     async def tags(self, request: Request) -> Response:
-        """Change the node's own tags."""
+        """Change the node's own tags. Deleting a value that overrides a configured one returns the tag to that."""
         change = read_body(request, TagChange)
         if both := sorted(change.set.keys() & set(change.delete)):
             raise InvalidRequest(f"cannot both set and delete the tag {quote_input(both[0])}")
-        tags = await self._facade.cluster.set_tags(change.set, change.delete)
+        tags = await self._facade.cluster.set_tags(change.set, change.delete, restore_configured=True)
         return json_response(request, {"tags": dict(tags)})

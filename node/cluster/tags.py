@@ -1,4 +1,9 @@
-"""This node's tags. A change made at runtime is stored, and lasts until the configuration changes that tag."""
+"""This node's tags. A change made at runtime is stored, and lasts until the configuration changes that tag.
+
+Deleting a tag normally removes it, even if the configuration sets it, as Serf's clients and embedding programs expect.
+An operator who deletes a value that was set at runtime wants to undo that change, so Shoal's own route returns such a
+tag to its configured value instead (`restore_configured`).
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -25,28 +30,36 @@ class Tags:
         self._driver = driver
         self._state = state
         self._record_lock = record_lock
-        self._prepared: tuple[str, ...] = ()
-        """The keys of the tags that `prepare_reload` applied last."""
+        self._prepared: dict[str, str] | None = None
+        """The configured tags that `prepare_reload` applied last, if it was called."""
 
     def current(self) -> dict[str, str]:
         """Return the tags, except the reserved ones."""
         return {k: v for k, v in self._driver.engine.local.profile.tags.items() if k not in RESERVED_TAGS}
 
-    async def change(self, changed: dict[str, str], deleted: Sequence[str]) -> None:
+    async def change(self, changed: dict[str, str], deleted: Sequence[str], *, restore_configured: bool) -> None:
         """Set and delete tags."""
         for key in (*changed, *deleted):
             if key in RESERVED_TAGS:
                 flag = "--region" if key == "region" else "--datacenter"
                 raise InvalidRequest(f"the tag {key!r} can only be set with {flag}")
         async with self._record_lock:
-            publish = self._prepare(changed, tuple(deleted))
+            restored = self._find_overridden(deleted) if restore_configured else {}
+            deleted = [key for key in deleted if key not in restored]
+            publish = self._prepare(restored | changed, tuple(deleted))
             # Of the deletions that the stored configuration does not need, only the latest are kept.
             # Those that hide a prepared tag are repeated, so that they stay among the latest.
             current = self.current()
-            hidden = [key for key in self._prepared if key in deleted or key not in current]
+            hidden = [key for key in self._prepared or () if key in deleted or key not in current]
             unrelated = [key for key in deleted if key not in hidden]
-            await self._state.save_tags(changed, [*unrelated, *hidden])
+            await self._state.save_tags(changed, [*unrelated, *hidden], restored)
             publish()
+
+    def _find_overridden(self, keys: Sequence[str]) -> dict[str, str]:
+        """Return the configured values of those tags that were also given a value at runtime, even the same one."""
+        configured = self._state.configured_tags if self._prepared is None else self._prepared
+        overrides = self._state.tag_changes
+        return {key: configured[key] for key in keys if key in configured and overrides.get(key) is not None}
 
     def prepare_reload(self, configured: Mapping[str, str], *, is_reload: bool) -> Callable[[], None]:
         """Validate newly configured tags, and return a function that applies them."""
@@ -54,7 +67,7 @@ class Tags:
         publish = self._prepare(wanted, tuple(key for key in self.current() if key not in wanted))
 
         def apply() -> None:
-            self._prepared = tuple(configured.keys() - RESERVED_TAGS)
+            self._prepared = {key: value for key, value in configured.items() if key not in RESERVED_TAGS}
             if is_reload:
                 self._state.put_configured_tags(configured)
             publish()

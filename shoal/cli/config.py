@@ -218,7 +218,7 @@ def reload(session: Session) -> None:
     """Reload the agent's configuration, like SIGHUP.
 
     If the new configuration has an error, none of it is applied. Otherwise the command prints each change, and lists
-    any changed settings that need a restart.
+    any changed settings that need a restart, and any configured tags that `shoal tags` overrides.
 
     \b
     Example:
@@ -234,3 +234,5 @@ def reload(session: Session) -> None:
         print_text(escape(change))
     if restart:
         print_text(escape(f"restart the agent to apply: {', '.join(restart)}"))
+    for key, value in response.get("overridden_tags", {}).items():
+        print_text(escape(f"tags.{key}: the configured value {value!r} is overridden; see `shoal tags --help`"))

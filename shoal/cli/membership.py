@@ -136,6 +136,10 @@ def _look_up(response: MembersAnswer, node: str) -> tuple[str, str, str]:
 def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...]) -> None:
     """Show or change the agent's tags. Changes are gossiped to all members and survive a restart.
 
+    A change overrides the configuration until that tag's configured value changes. Deleting a value that you set
+    returns the tag to its configured value, if it has one. Deleting any other configured tag hides it until you set it
+    again.
+
     \b
     Examples:
       shoal tags
@@ -144,6 +148,10 @@ def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[
     if changed or deleted:
         keys = [key for text in deleted for key in split_items(text)]
         current = session.client.set_tags(dict(changed), keys)["tags"]
+        for key in sorted(current.keys() & set(keys)):
+            print_text(
+                f"shoal: the tag {key!r} has its configured value again: delete it once more to hide it", err=True
+            )
     else:
         current = _local_row(session)["tags"]
     if session.as_json:

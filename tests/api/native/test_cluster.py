@@ -212,6 +212,14 @@ async def test_tags_are_set_and_deleted_in_one_request() -> None:
     assert view.node.tags() == {"zone": "b"}
 
 
+async def test_deleting_an_override_returns_to_the_configured_value() -> None:
+    view = MemoryNode()
+    view.node.prepare_tags({"role": "web"})()
+    await view.node.set_tags({"role": "db"})
+    answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, b'{"delete": ["role"]}')
+    assert answer.json == {"tags": {"role": "web"}}
+
+
 @pytest.mark.parametrize(
     "body",
     [
@@ -265,9 +273,16 @@ async def test_tags_errors_do_not_expose_parser_jargon(body: bytes, sentence: st
 async def test_reload_reports_changes_and_required_restarts() -> None:
     """A rejected reload is 422 with the reason."""
     view = MemoryNode()
-    view._reload = AsyncMock(return_value=SimpleNamespace(changes=("service web: removed",), restart=("bind",)))
+    view._reload = AsyncMock(
+        return_value=SimpleNamespace(
+            changes=("service web: removed",), restart=("bind",), overridden_tags={"role": "web"}
+        )
+    )
     answer = await fetch(view, "POST", "/v1/cluster/reload", ADMIN)
-    assert (answer.status, answer.json) == (200, {"changes": ["service web: removed"], "restart": ["bind"]})
+    assert (answer.status, answer.json) == (
+        200,
+        {"changes": ["service web: removed"], "restart": ["bind"], "overridden_tags": {"role": "web"}},
+    )
     view._reload.side_effect = InvalidRequest("log_level: 'loud' is not debug")
     answer = await fetch(view, "POST", "/v1/cluster/reload", ADMIN)
     assert answer.status == 422

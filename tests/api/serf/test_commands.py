@@ -83,6 +83,14 @@ async def test_force_leave(autojump_clock, node):
         assert await statuses(client) == {"n1": "alive", "n2": "left"}
 
 
+async def test_deleted_tag_does_not_return_to_its_configured_value(autojump_clock, node):
+    node.node.prepare_tags({"role": "web"})()
+    async with connect(node) as client:
+        assert await client.call("tags", {"Tags": {"role": "db"}}) == ""
+        assert await client.call("tags", {"DeleteTags": ["role"]}) == ""
+        assert (await client.get("stats"))["tags"] == {}
+
+
 async def test_tags_are_deleted_then_set(autojump_clock, node):
     async with connect(node) as client:
         assert await client.call("tags", {"Tags": {"a": "1"}, "DeleteTags": ["a", "rack"]}) == ""

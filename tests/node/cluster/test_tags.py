@@ -2,6 +2,7 @@
 
 import pytest
 
+from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.startup import open_node
 from shoal.node.storage.backup import restore_backup, write_backup
@@ -78,3 +79,23 @@ async def test_deletions_that_an_earlier_release_accumulated_are_dropped(tmp_pat
         async with start(directory, hidden="1") as node:
             assert node.tags() == {"own": "2"}
         assert (directory / DATABASE_NAME).stat().st_size < 200_000
+
+
+async def test_deleting_an_override_returns_to_the_configured_value(tmp_path):
+    """The overrides are stored as by an earlier release. A tag without one is hidden, and stays so."""
+    configured = {"role": "web", "same": "1", "plain": "1", "hidden": "1"}
+    with Store.open(tmp_path) as store:
+        await store.wait_saved(store.put_tag_changes({"role": "db", "same": "1", "hidden": None, "own": "1"}))
+    async with start(tmp_path, **configured) as node:
+        tags = await Facade(node).cluster.set_tags({}, [*configured, "own"], restore_configured=True)
+        assert tags == {"role": "web", "same": "1"}
+    async with start(tmp_path, **configured) as node:
+        assert node.tags() == tags
+        assert await node.set_tags(deleted=["role"], restore_configured=True) == {"same": "1"}
+
+
+async def test_deleting_an_override_returns_to_a_prepared_value(tmp_path):
+    async with start(tmp_path, role="web") as node:
+        node.prepare_tags({"role": "api"})()
+        await node.set_tags({"role": "db"})
+        assert await node.set_tags(deleted=["role"], restore_configured=True) == {"role": "api"}

@@ -189,3 +189,17 @@ async def test_reload_tolerates_new_files_of_other_programs(tmp_path):
         (directory / "policy.hcl").write_text('service "web" { policy = "write" }')
         (directory / "job.hcl").write_text('job "a" {\n  type = var.type\n  service "a" {}\n}')
         assert await me.write("") == ()
+
+
+async def test_reload_names_configured_tags_that_are_overridden(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """They are not changes, so configuration management sees none in its second run."""
+    async with reloading(tmp_path, 'tags = {role = "web", rack = "a", same = "1", plain = "1"}') as me:
+        await me.node.set_tags({"role": "db", "same": "1", "own": "1"}, ["rack"])
+        report = await me.reloader.reload()
+        assert (report.changes, report.restart) == ((), ())
+        assert report.overridden_tags == {"rack": "a", "role": "web"}
+        assert "override the configuration: rack, role" in caplog.text
+        me.file.write_text('tags = {role = "api", rack = "b"}')
+        assert (await me.reloader.reload()).overridden_tags == {}
