@@ -93,5 +93,6 @@ def _find_assignment(host: str) -> _Assignment | None:
         for name, entries in psutil.net_if_addrs().items():
             for entry in entries:
                 if entry.address == host:
-                    return _Assignment(name, entry.netmask)
+                    interface, _, _ = name.partition(":")  # `eth0:1` is an address label, and has the state of eth0
+                    return _Assignment(interface, entry.netmask)
     return None
