@@ -285,7 +285,7 @@ class StreamServer:
         self.key_mismatches.record(self._driver.now, host)
         if is_incoming:
             # The log limits identical messages, so this one omits the port, which differs for each connection.
-            _log.warning("rejected a connection from %s: its cluster key or join token is not valid here", host)
+            _log.warning("rejected a connection from %s: no cluster key in common, and no valid join token", host)
 
     def _report_accepted(self, stream: trio.SocketStream) -> None:
         if self.on_accepted is None:
