@@ -9,6 +9,10 @@ the members are on a private network. Datagrams do not reveal that, because each
 replies through a stateful firewall. A TCP connection from another machine does *prove* an address, and two members open
 one to every node within a second. Until then, the node may give its address on the route to a member a *trial*.
 
+IPv6 is often up seconds before DHCP has finished. A node that starts in between guesses its IPv6 address. Dual-stack
+members can connect to that, but clients that ask for an A record find nothing. If at least half of the members use
+IPv4, the proof of such a guess is therefore *withheld*, and the IPv4 address becomes the home when it arrives.
+
 No input changes a proven home, because the node cannot tell an outage from a lasting change. Only a start with a
 configured address does. tests/protocol/address_policy.txt tells the stories.
 """
@@ -56,6 +60,7 @@ class Why(Enum):
 
     HOME = "this node returns to its usual address"
     SUBSTITUTE = "this machine's address changed"
+    IPV4 = "this machine now has an IPv4 address, like the other members"
     TRIAL = "no member reaches this node, so it tries its address on their network"
     TRIAL_FAILED = "no member reaches the new address either, so check the firewall and --advertise"
 
@@ -82,7 +87,14 @@ class AddressPolicy:
     """The `handle_` methods and `tick` collect evidence, and `choose` gives the result."""
 
     def __init__(
-        self, home: Home, host: str, *, is_configured: bool = False, known_host: str = "", has_watches: bool = True
+        self,
+        home: Home,
+        host: str,
+        *,
+        is_configured: bool = False,
+        known_host: str = "",
+        has_watches: bool = True,
+        prefers_ipv4: bool = False,
     ) -> None:
         """Start with a stored home, at the configured host or else at `first_host`.
 
@@ -93,6 +105,7 @@ class AddressPolicy:
             known_host: where members last knew the node, if it has ever had any.
             has_watches: whether members open watch connections. Without them, a healthy node may get no connection
                 for minutes.
+            prefers_ipv4: whether `--bind` leaves the IP version open, so that IPv6 was chosen only for lack of IPv4.
         """
         self.host = host
         """The last result of `choose`."""
@@ -107,8 +120,12 @@ class AddressPolicy:
         self._has_met_member = is_configured or bool(known_host) or home.is_proven
         self._has_watches = has_watches
         self._paused_until = float("-inf")
-        self._has_trial_failed = False
-        """Whether `choose` has yet to report that."""
+        self._why_home = Why.HOME
+        """The reason that `choose` gives for the home the next time."""
+        self._prefers_ipv4 = prefers_ipv4 and not is_configured
+        self._is_ipv4_cluster = False
+        self._is_proof_withheld = False
+        """Whether a member has connected to an IPv6 home in an IPv4 cluster. That rules out a trial."""
         self._forget_evidence()
 
     def _forget_evidence(self) -> None:
@@ -132,18 +149,33 @@ class AddressPolicy:
             self.host, why = self.candidate, Why.TRIAL
         elif machine.has_lasting(self.home.host):
             self.host = self.home.host
-            why = Why.TRIAL_FAILED if self._has_trial_failed else Why.HOME
+            why = self._why_home
         else:
             self.host = _find_substitute(self.home, machine, self.host)
             why = Why.SUBSTITUTE
-        self._has_trial_failed = False
+        self._why_home = Why.HOME
         return self.host, why
 
     # --- evidence -------------------------------------------------------------------------------
 
+    @property
+    def may_take_ipv4(self) -> bool:
+        """Whether the home is a guess that IPv4 could replace. Only then does `handle_versions` have an effect."""
+        return self._prefers_ipv4 and ":" in self.home.host and not self.home.is_proven
+
+    def handle_versions(self, ipv4_host: str, *, is_ipv4_cluster: bool) -> None:
+        """Learn whether the cluster uses IPv4. `ipv4_host` is on the IPv4 default route, or empty if there is none."""
+        self._is_ipv4_cluster = is_ipv4_cluster
+        if self.may_take_ipv4 and is_ipv4_cluster and ipv4_host:
+            self.home = Home(ipv4_host)
+            self._why_home = Why.IPV4
+            self._has_met_member = True
+            self._is_proof_withheld = False
+            self._forget_evidence()
+
     def handle_connected(self, now: float, local_host: str, route_host: str) -> None:
         """A member on another machine has connected to `local_host`. The route back to it starts at `route_host`."""
-        if self.home.is_proven:
+        if self.home.is_proven or self._is_proof_withheld:
             return
         self._meet_member()
         if self._is_in_trial and local_host == self.candidate:
@@ -151,7 +183,7 @@ class AddressPolicy:
             # precedence if it turns out to work after all.
             self.home = Home(local_host)
         elif local_host in (self.home.host, self._former) or (self._is_configured and local_host == self.host):
-            self.home = Home(local_host, is_proven=True)
+            self._prove(local_host)
             self._forget_evidence()
         else:
             self._suggest(now, route_host, has_trouble=True)  # `local_host` may be a floating address
@@ -184,6 +216,11 @@ class AddressPolicy:
             if self._intervals_left <= 0 and seems_unreachable:
                 self._begin_trial()
 
+    def _prove(self, host: str) -> None:
+        self.home = Home(host)
+        self._is_proof_withheld = self.may_take_ipv4 and self._is_ipv4_cluster
+        self.home = Home(host, is_proven=not self._is_proof_withheld)
+
     def _meet_member(self) -> None:
         if not self._has_met_member:  # an address that the node had only while it was alone is not worth a return
             self._has_met_member = True
@@ -203,7 +240,7 @@ class AddressPolicy:
     @property
     def _is_in_doubt(self) -> bool:
         """Whether the node is at a home that it has only guessed."""
-        return self.home == Home(self.host, is_proven=False) and not self._is_in_trial
+        return self.home == Home(self.host, is_proven=False) and not (self._is_in_trial or self._is_proof_withheld)
 
     @property
     def _may_try(self) -> bool:
@@ -215,8 +252,8 @@ class AddressPolicy:
 
     def _end_trial(self, now: float) -> None:
         if self.home.host == self.candidate:
-            self.home = Home(self.candidate, is_proven=True)
+            self._prove(self.candidate)
         else:
-            self._has_trial_failed = True
+            self._why_home = Why.TRIAL_FAILED
             self._paused_until = now + RETRY_S
         self._forget_evidence()

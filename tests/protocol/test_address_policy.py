@@ -40,7 +40,16 @@ class Node:
 
     def start(self, option=""):
         host = first_host(self.home, self.machine)
-        self.policy = AddressPolicy(self.home, host, known_host=self.known_host, has_watches=option != "unwatched")
+        self.policy = AddressPolicy(
+            self.home,
+            host,
+            known_host=self.known_host,
+            has_watches=option != "unwatched",
+            prefers_ipv4=option != "bound",
+        )
+
+    def cluster(self, version, host):
+        self.policy.handle_versions(host.strip("-"), is_ipv4_cluster=version == "ipv4")
 
     def configure(self, host):
         self.policy = AddressPolicy(self.home, host, is_configured=True, known_host=self.known_host)
@@ -67,7 +76,7 @@ def test_story(story):
         assert node.step(line) == expected, row
 
 
-hosts = st.sampled_from(["a", "a2", "b", "c"])
+hosts = st.sampled_from(["a", "a2", "b", "c", "::d"])
 machines = st.dictionaries(hosts, st.sampled_from(["", "*", ">", "*>"])).map(
     lambda marks: " ".join(["has", *map("".join, marks.items())])
 )
@@ -75,14 +84,15 @@ inputs = st.one_of(
     machines,
     st.sampled_from(["start", "start unwatched", "wait 1", "wait 21", "wait 21 suspected", "wait 601 alone"]),
     st.builds("connect {} {}".format, hosts, hosts),
+    st.builds("cluster {} {}".format, st.sampled_from(["ipv4", "ipv6"]), st.sampled_from(["-", "a", "b"])),
     st.builds("join {} {}".format, hosts, st.integers(0, JOINS_MIN)),
 )
 
 
-@given(st.lists(inputs, max_size=40))
-def test_no_input_changes_a_proven_home_and_the_node_is_there_whenever_it_can_be(lines):
+@given(st.sampled_from(["has a* b> c", "has ::d*"]), st.lists(inputs, max_size=40))
+def test_no_input_changes_a_proven_home_and_the_node_is_there_whenever_it_can_be(machine, lines):
     node = Node()
-    node.step("has a* b> c")
+    node.step(machine)
     node.step("start")
     for line in lines:
         before = node.home
