@@ -3,6 +3,7 @@
 import os
 import shlex
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -39,7 +40,8 @@ def test_the_printed_command_loads_secure_settings_from_any_directory(tmp_path, 
     result = run_init(name)
     assert result.exit_code == 0, result.output
     monkeypatch.chdir("/")
-    *command, path = shlex.split(result.output.split("`")[1])
+    printed = result.output.split("`")[1]
+    *command, path = subprocess.check_output(["sh", "-c", f"printf '%s\\n' {printed}"], encoding="utf-8").splitlines()
     assert command == ["shoal", "agent", "--config"]
     config = load_config({"config": path}, {"HOME": str(tmp_path)})
     check_start(config)
