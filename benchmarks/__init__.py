@@ -20,7 +20,7 @@ Each subcommand has the package or module of its name:
     flood/              an agent's memory under hostile clients
     stalls/             a seeded search for single requests that stall the event loop
     restart/            the lookups that fail while agents restart
-    startup             the cost of starting and of serving HTTP, beside an earlier release
+    startup             the cost of starting and of serving HTTP, beside the previous release
     status, journal     the time to check a whole cluster, and to search a full journal
     simulator/          the speed of `shoal.testing.simulate`, and its times beside real agents
     micro/              individual components

@@ -21,7 +21,7 @@ COMMANDS = {
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
     "journal": ("shoal.benchmarks.journal:command", "Measure searches of a full journal."),
     "status": ("shoal.benchmarks.status:command", "Measure how long `shoal status` takes in a real cluster."),
-    "startup": ("shoal.benchmarks.startup:command", "Compare startup and HTTP costs with an earlier release."),
+    "startup": ("shoal.benchmarks.startup:command", "Compare startup and HTTP costs with the previous release."),
     "simulator": ("shoal.benchmarks.simulator.command:command", "Measure the speed and accuracy of simulations."),
     "stalls": ("shoal.benchmarks.stalls.command:command", "Search for requests that stall the event loop."),
     "micro": ("shoal.benchmarks.micro.command:command", "Measure individual components of a node."),

@@ -32,7 +32,7 @@ from shoal.benchmarks.http_load import best_client
 from shoal.benchmarks.micro.material import make_author
 from shoal.benchmarks.micro.peer import PlayedMember, bound_socket
 from shoal.benchmarks.process_cost import read_bound_ports, read_cpu_s, read_memory_mib
-from shoal.benchmarks.release import SHOAL, list_versions, trees_with_release
+from shoal.benchmarks.release import SHOAL, previous_release, trees_with_release
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.node.storage.key_file import read_key_file, write_key_file
@@ -268,7 +268,7 @@ def command(only: tuple[str, ...], rounds: int | None, is_tiny: bool, as_json: b
     samples: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     try:
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as directory:
-            trees = trees_with_release(list_versions()[0], Path(directory))
+            trees = trees_with_release(previous_release(), Path(directory))
             for tree in trees.values():
                 _compile(tree)
             for part in dict.fromkeys(only or PARTS):

@@ -28,19 +28,16 @@ from shoal.benchmarks.compare.row import (
     FAULTS,
     NO_GRACE,
     OVERLOAD,
-    OVERLOAD_RELEASE,
     STARVED,
     STARVED_SEED,
     WATCH,
 )
 from shoal.benchmarks.compare.table import format_table
-from shoal.benchmarks.release import list_versions
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.report.document import write_document
 
-RELEASES = [ReleasedShoal(version) for version in list_versions()]
-PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinship(), Bare(), *RELEASES)}
+PEERS: dict[str, Product] = {product.name: product for product in (Serf(), Kinship(), Bare(), ReleasedShoal())}
 USUAL_PEERS = "serf,kinship"
 NODES_MIN, NODES_MAX = 3, 160
 NODES, TINY_NODES = (5, 20, 50), (3,)
@@ -68,7 +65,7 @@ def read_peers(text: str) -> list[Product]:
 @click.command("compare")
 @click.option("--peers", type=read_peers, metavar="NAMES",
               help="Comma-separated products to compare with: serf, kinship, bare (a minimal Python ping loop), "
-                   "or a release of Shoal, such as 0.6.0. Use '' for none (default: serf,kinship).")  # fmt: skip
+                   "or the version of Shoal's previous release. Use '' for none (default: serf,kinship).")  # fmt: skip
 @click.option("--nodes", type=NodeCounts(NODES_MIN, NODES_MAX), metavar="COUNTS",
               help="Cluster sizes (default: 5,20,50).")  # fmt: skip
 @click.option("--repetitions", type=COUNT, metavar="R", help="Clusters per product and size (default: 3).")
@@ -113,9 +110,10 @@ def command(
     Two more stages run only when named, and only for Shoal: no-grace times a crash with --restart-grace 0, and watch
     compares the idle cost with and without watch connections, for 120 seconds by default.
 
-    The overload stages (Shoal and its releases) run only when named, by default once and beside 0.6.0. starved limits
-    the CPU of one agent among 100, and pauses it for 5 s. starved-seed starts 30 agents through a limited seed. Both
-    need permission to create a cgroup. growth starts 160 agents in tens. Several stages default to the smallest size.
+    The overload stages run only when named, by default once, and only for Shoal and a release that --peers names.
+    starved limits the CPU of one agent among 100, and pauses it for 5 s. starved-seed starts 30 agents through a
+    limited seed. Both need permission to create a cgroup. growth starts 160 agents in tens. Several stages default to
+    the smallest size.
 
     --starts and --hog-s replace the usual stages unless --only is also given. Counting packets and bytes needs root,
     because each cluster gets its own network namespace. A missed target does not change the exit code.
@@ -123,7 +121,7 @@ def command(
     scale = (ComparisonScale.tiny() if is_tiny else ComparisonScale()).with_idle(rest_s, idle_s)
     is_overload_only = bool(only) and {*only} <= {*OVERLOAD} and not (starts or hog_s)
     if peers is None:
-        peers = read_peers(OVERLOAD_RELEASE if is_overload_only else USUAL_PEERS)
+        peers = read_peers(USUAL_PEERS)
     is_events_only = {*only} == {EVENTS} and not (starts or hog_s)
     if is_events_only:
         peers = [product for product in peers if product.name in CLIENTS]

@@ -18,9 +18,9 @@ from shoal.benchmarks.compare.log_reader import ClusterBroke
 from shoal.benchmarks.compare.network import SwitchedNetwork
 from shoal.benchmarks.compare.products.product import Product
 from shoal.benchmarks.process_cost import read_cpu_s, read_sent
-from shoal.benchmarks.release import list_versions
+from shoal.benchmarks.release import previous_release
 
-FAULT_PRODUCTS = ("shoal", "serf", *list_versions())
+FAULT_PRODUCTS = ("shoal", "serf", previous_release())
 FORMATION, STANDBY = "formation", "standby"
 """The rounds that inject no fault."""
 BATCH = 10

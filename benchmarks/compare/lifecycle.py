@@ -70,7 +70,7 @@ class ComparisonScale:
     form_max_s: float = 110.0
     """The timeout for forming a cluster that has a starved member or seed."""
     growth_max_s: float = 300.0
-    """Release 0.6.0 takes 280 s to form a cluster of 160 on two cores."""
+    """The timeout for forming a cluster of 160, which takes over a minute on two fast cores."""
 
     @classmethod
     def tiny(cls) -> Self:

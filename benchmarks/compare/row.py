@@ -6,10 +6,6 @@ from dataclasses import dataclass, field
 NO_LIMITS: Mapping[str, float] = {}
 FAULT_NODES = (100,)
 """The default cluster size of the fault stages, for which their target ratios are set."""
-RELEASE = "0.5.0"
-"""The release of Shoal that a partition's target ratios refer to."""
-OVERLOAD_RELEASE = "0.6.0"
-"""The release that the target ratios of the overload stages refer to."""
 STARVED, STARVED_SEED, GROWTH = "starved", "starved-seed", "growth"
 OVERLOAD = {STARVED: 100, STARVED_SEED: 30, GROWTH: 160}
 """The stages in which agents lack CPU time, and their default cluster sizes. They run only when `--only` names them."""
@@ -66,10 +62,6 @@ def _fault(key: str, title: str, unit: str, serf: float) -> Row:
     return Row(key, title, unit, key.partition("_")[0], at_most={"serf": serf}, node_counts=FAULT_NODES)
 
 
-def _partition(key: str, title: str, unit: str, at_most: Mapping[str, float], limit: float | None = None) -> Row:
-    return Row(key, f"partition: {title}", unit, "partition", at_most=at_most, limit=limit, node_counts=FAULT_NODES)
-
-
 def _delays(stage: str, title: str) -> list[Row]:
     """Return the rows that lead up to a fault's last verdict. Each pair of observer and victim is one sample."""
     labels = {
@@ -99,17 +91,6 @@ def _overload_counts(stage: str, title: str) -> list[Row]:
         Row(f"{stage}_failed", f"{title}: false verdicts, by all nodes", "", stage, is_count=True, is_to_be_none=True),
         Row(f"{stage}_stuck", f"{title}: runs that timed out", "", stage, is_count=True),
     ]
-
-
-def _growth(key: str, title: str, unit: str, ratio: float) -> Row:
-    return Row(
-        f"{GROWTH}_{key}",
-        f"start in tens: {title}",
-        unit,
-        GROWTH,
-        at_most={OVERLOAD_RELEASE: ratio},
-        node_counts=(OVERLOAD[GROWTH],),
-    )
 
 
 ROWS = (
@@ -179,19 +160,18 @@ ROWS = (
     _fault("rack_bytes", "dead rack: bytes sent per survivor", "kB", 1.5),
     _fault("rack_cpu", "dead rack: CPU per survivor", "ms", 1.2),
     *_delays("partition", "partition"),
-    _partition("partition_last", "until every node has declared the other half failed", "s",
-               {"serf": 0.7, RELEASE: 0.75}),
+    _fault("partition_last", "partition: until every node has declared the other half failed", "s", 0.7),
     Row("partition_spread", "partition: first to last node, worst round", "s", "partition", is_worst=True),
     Row("partition_packets", "partition: packets sent per node until every verdict", "", "partition"),
     Row("partition_bytes", "partition: bytes sent per node until every verdict", "kB", "partition"),
     Row("partition_cpu", "partition: CPU per node until every verdict", "ms", "partition"),
-    _partition("partition_heal", "healing, until every node lists every other", "s", {RELEASE: 0.65}, limit=8),
+    Row("partition_heal", "partition: healing, until every node lists every other", "s", "partition", limit=8),
     Row("partition_heal_packets", "partition: packets sent per node while healing", "", "partition"),
     Row("partition_heal_bytes", "partition: bytes sent per node while healing", "kB", "partition"),
     Row("partition_heal_cpu", "partition: CPU per node while healing", "ms", "partition"),
     Row("partition_total_packets", "partition: packets sent per node from the split until healed", "", "partition"),
-    _partition("partition_total_bytes", "bytes sent per node from the split until healed", "kB", {RELEASE: 0.65}),
-    _partition("partition_total_cpu", "CPU per node from the split until healed", "ms", {RELEASE: 0.75}),
+    Row("partition_total_bytes", "partition: bytes sent per node from the split until healed", "kB", "partition"),
+    Row("partition_total_cpu", "partition: CPU per node from the split until healed", "ms", "partition"),
     Row("partition_suspect", "partition: suspect events about a node's own half", "", "partition", limit=50),
     _false_verdicts("formation", "cluster formation", "host"),
     _false_verdicts("host", "dead host", "host"),
@@ -212,9 +192,9 @@ ROWS = (
     Row("starved-seed_caught_up", "starved seed: start until caught up", "s", STARVED_SEED),
     Row("starved-seed_cpu", "starved seed: CPU of all nodes", "s", STARVED_SEED),
     *_overload_counts(GROWTH, "start in tens"),
-    _growth("suspect", "suspect events", "", 0.25),
-    _growth("form", "time to form", "s", 0.75),
-    _growth("cpu", "CPU of all nodes", "s", 0.75),
+    Row("growth_suspect", "start in tens: suspect events", "", GROWTH),
+    Row("growth_form", "start in tens: time to form", "s", GROWTH),
+    Row("growth_cpu", "start in tens: CPU of all nodes", "s", GROWTH),
 )  # fmt: skip
 FAULTS = ("host", "rack", "partition", "transient")
 """The stages that give each node its own network namespace. They run only when `--only` names them."""

@@ -1,4 +1,4 @@
-"""How the balancer treats a slow route and a hung server, beside a random choice and an earlier release.
+"""How the balancer treats a slow route and a hung server, beside a random choice and the previous release.
 
 Four servers on loopback run at half their capacity. Each contender gets fresh servers and the same schedule of
 requests. The servers sleep in place of working, so their capacity does not depend on the machine.

@@ -27,7 +27,7 @@ from shoal.benchmarks.discovery.scrape import measure_scrapes
 from shoal.benchmarks.dns.servers import consul_version
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.progress import Progress
-from shoal.benchmarks.release import previous_release, releases_since, trees_with_release
+from shoal.benchmarks.release import previous_release, trees_with_release
 from shoal.client.error import ClientError
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT, this_machine
@@ -35,15 +35,12 @@ from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.processes.private_network import why_no_network
 
-RELEASE = "0.3.0"
 PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "output", "propagation", "failover", "calls")
 WITH_CONSUL = {"propagation", "failover"}
 ON_SWITCH = {*WITH_CONSUL, "output", "calls"}
 """The parts in which each agent has its own network."""
 PREVIOUS_RELEASE = previous_release()
-RECENT_RELEASES = tuple(reversed(releases_since("0.4.0")))
-"""0.4.0 shows the effect of the relay tree, because it has none."""
-PRODUCTS = {"shoal": "Shoal", **{version: f"Shoal {version}" for version in RECENT_RELEASES}, "consul": "Consul"}
+PRODUCTS = {"shoal": "Shoal", PREVIOUS_RELEASE: f"Shoal {PREVIOUS_RELEASE}", "consul": "Consul"}
 
 SIZES = Sizes(agent_count=20, instance_count=200, rest_s=10, change_count=200, watch_count=20, read_s=2)
 TINY_SIZES = Sizes(agent_count=5, instance_count=5, rest_s=0.5, change_count=5, watch_count=2, read_s=1)
@@ -120,10 +117,9 @@ PROPAGATION_ROWS = (
 TARGET_RATIOS = {
     "lone": 1.0, "steady": 1.5, "burst": 3.0, "rack": 1.0, "deploy": 1.5, "deploy cpu": 1.5,
     "register": 2.5, "register cpu": 2.5, "change cpu": 1.2, "watch": 2.5,
-    "restart": 0.35, "newcomer": 0.35, "newcomer cpu": 0.35,
     **{key: 1.1 for key, _, _ in READ_ROWS},
 }  # fmt: skip
-"""Upper bounds, as multiples of Consul's figure for the changes, and of the release's for the rest."""
+"""Upper bounds, as multiples of Consul's figure for the changes, and of the previous release's for the reads."""
 
 
 @click.command("discovery")
@@ -148,13 +144,13 @@ def command(
     is_tiny: bool,
     as_json: bool,
 ) -> int:
-    """Measure changes to the catalog beside Consul, and loading it beside release 0.3.0.
+    """Measure changes to the catalog beside Consul, and the time to load it.
 
     Each part takes three to five minutes, and `changes` needs Consul (`make clients`). `limit` restarts an agent
     beside the largest catalog that is supported. `scrape` reads /metrics with a large catalog, and `reads` looks up
     services through DNS and HTTP, both beside the previous release.
 
-    `propagation` times changes until other hosts have them, beside Consul and the releases since 0.4.0. It needs root.
+    `propagation` times changes until other hosts have them, beside Consul and the previous release. It needs root.
     --agents, --product, --row and --loss apply to that part, and select it. `report --from` publishes its JSON.
 
     `failover` times `db.query.consul` in two datacenters after a power cut, beside Consul. It needs root, and takes ten
@@ -164,8 +160,8 @@ def command(
     previous release. It needs root, and takes half an hour. With `--only external`, --agents sets its size and selects
     no other part.
 
-    `output` measures 20 idle agents with ten HTTP checks each, whose pages have a timestamp, beside 0.8.0. It needs
-    root, and takes about four minutes.
+    `output` measures 20 idle agents with ten HTTP checks each, whose pages have a timestamp, beside the previous
+    release. It needs root, and takes about four minutes.
 
     `calls` sends requests through `shoal.httpx` during a rolling restart, a kill, restarts of agents and a power cut.
     With `--only calls`, --agents and --loss apply to those. It then calls a slow route and a hung server, beside a
@@ -195,7 +191,7 @@ def command(
                 samples, failures = _measure_products(directory, products, agents, plan)
                 figures += _summarize(samples, PROPAGATION_ROWS, "consul")
             if "failover" in parts:
-                compared = [name for name in products if name not in RECENT_RELEASES]
+                compared = [name for name in products if name != PREVIOUS_RELEASE]
                 measured, failed = measure_failover(directory, compared, TINY_SCHEDULE if is_tiny else SCHEDULE)
                 figures += measured
                 failures += failed
@@ -245,34 +241,30 @@ def _measure_catalogs(directory: Path, parts: set[str], *, is_alone: bool, is_ti
         samples = _measure_changes(directory, TINY_SIZES if is_tiny else SIZES, with_consul=not is_alone)
         yield from _summarize(samples, CHANGE_ROWS, "consul")
     if "load" in parts:
-        trees = {"shoal": ROOT} if is_alone else trees_with_release(RELEASE, directory)
-        samples = _measure_load(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
-        yield from _summarize(samples, LOAD_ROWS, RELEASE)
+        samples = _measure_load(directory, TINY_CATALOG if is_tiny else LARGE_CATALOG)
+        yield from _summarize(samples, LOAD_ROWS)
     if "limit" in parts:
         samples = _measure_limit(directory, TINY_CATALOG if is_tiny else FULL_CATALOG)
-        yield from _summarize(samples, LIMIT_ROWS, RELEASE)
+        yield from _summarize(samples, LIMIT_ROWS)
     if "scrape" in parts:
-        trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+        trees = _unpack_trees(directory, is_alone=is_alone)
         samples = _measure_scrapes(directory, trees, TINY_CATALOG if is_tiny else LARGE_CATALOG)
         yield from _summarize(samples, SCRAPE_ROWS, PREVIOUS_RELEASE)
     if "reads" in parts:
-        trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+        trees = _unpack_trees(directory, is_alone=is_alone)
         yield from _summarize(_measure_reads(directory, trees, is_tiny=is_tiny), READ_ROWS, PREVIOUS_RELEASE)
 
 
-def _unpack_trees(versions: Sequence[str], directory: Path) -> dict[str, Path]:
-    """Return this tree, and each of the releases that the git history has."""
-    trees = {"shoal": ROOT}
-    for version in versions:
-        trees |= trees_with_release(version, directory)
-    return trees
+def _unpack_trees(directory: Path, *, is_alone: bool) -> dict[str, Path]:
+    """Return this tree, and the previous release if it is wanted and the git history has it."""
+    return {"shoal": ROOT} if is_alone else trees_with_release(PREVIOUS_RELEASE, directory)
 
 
 def _measure_products(
     directory: Path, products: Sequence[str], agent_count: int, plan: Plan
 ) -> tuple[dict[str, Samples], list[str]]:
     """Return the samples and the failures. A product that fails keeps its finished rows, and the others still run."""
-    trees = _unpack_trees([version for version in RECENT_RELEASES if version in products], directory)
+    trees = _unpack_trees(directory, is_alone=PREVIOUS_RELEASE not in products)
     samples: dict[str, Samples] = {name: {} for name in products if name in (*trees, "consul")}
     failures = []
     for name, own in samples.items():
@@ -307,14 +299,11 @@ def _measure_changes(directory: Path, sizes: Sizes, *, with_consul: bool) -> dic
     return samples
 
 
-def _measure_load(directory: Path, trees: Mapping[str, Path], catalog: Catalog) -> dict[str, Samples]:
-    samples = {}
-    for name, tree in trees.items():
-        Progress("discovery").report(f"loading a catalog with {name}")
-        with open_shoal(directory / f"load-{name}", tree) as shoal:
-            fill(shoal, catalog)
-            samples[name] = measure_restart(shoal, catalog) | measure_newcomer(shoal, catalog)
-    return samples
+def _measure_load(directory: Path, catalog: Catalog) -> dict[str, Samples]:
+    Progress("discovery").report("loading a catalog")
+    with open_shoal(directory / "load", ROOT) as shoal:
+        fill(shoal, catalog)
+        return {"shoal": measure_restart(shoal, catalog) | measure_newcomer(shoal, catalog)}
 
 
 def _measure_limit(directory: Path, catalog: Catalog) -> dict[str, Samples]:
@@ -349,10 +338,10 @@ def _measure_idle_costs(
     directory: Path, parts: set[str], external_scale: Scale, *, is_alone: bool, is_tiny: bool
 ) -> Iterator[Figure]:
     if "external" in parts:
-        trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+        trees = _unpack_trees(directory, is_alone=is_alone)
         yield from measure_external(directory, trees, PREVIOUS_RELEASE, external_scale)
     if "output" in parts:
-        trees = _unpack_trees(() if is_alone else (output.RELEASE,), directory)
+        trees = _unpack_trees(directory, is_alone=is_alone)
         yield from output.measure_output(directory, trees, output.TINY_SCALE if is_tiny else output.SCALE)
 
 
@@ -365,12 +354,14 @@ def _measure_calls(
 
     scale = calls.TINY_SCALE if is_tiny else calls.SCALE
     yield from calls.measure_calls(directory / "calls", host_count, loss_percent, scale)
-    trees = _unpack_trees(() if is_alone else (PREVIOUS_RELEASE,), directory)
+    trees = _unpack_trees(directory, is_alone=is_alone)
     duration_s = balancing.TINY_DURATION_S if is_tiny else balancing.DURATION_S
     yield from balancing.measure_balancing(directory, trees, PREVIOUS_RELEASE, duration_s)
 
 
-def _summarize(samples: Mapping[str, Samples], rows: Sequence[tuple[str, str, str]], baseline: str) -> Iterator[Figure]:
+def _summarize(
+    samples: Mapping[str, Samples], rows: Sequence[tuple[str, str, str]], baseline: str = ""
+) -> Iterator[Figure]:
     """Yield each measured row's figures. The other products come first, because `baseline` sets the target."""
     for key, _, unit in rows:
         at_most = 0.0 if not unit else None  # the counts are of faults

@@ -1,6 +1,7 @@
 """A caller whose requests start on a schedule, however long the earlier ones take. It prints what failed, as JSON.
 
-`balancing` runs this file as a script, with this tree or a release as `shoal`. So it uses only the public API of 0.7.0.
+`balancing` runs this file as a script, with this tree or the previous release as `shoal`. So it uses only the public
+API that both have.
 """
 
 import json

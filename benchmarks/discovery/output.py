@@ -3,9 +3,8 @@
 Each agent has its own network. Its checks read a page on its own loopback interface, so the traffic that it sends to
 the switch is gossip alone.
 
-The idle period is shorter than `check_update_interval`, so this tree publishes no output in it, while the release
-publishes that of every run. The ratios would flatter this tree if they left that out. They therefore charge it one
-publication per check and interval, at the price that the difference between the two measurements gives.
+The idle period is shorter than `check_update_interval`, so the figures leave out the occasional publication of a
+check's output.
 """
 
 import time
@@ -24,16 +23,12 @@ from shoal.benchmarks.discovery.hosts import Hosts, running_hosts
 from shoal.benchmarks.figure import Figure, figure
 from shoal.benchmarks.process_cost import read_sent
 from shoal.benchmarks.progress import Progress
-from shoal.node.config.config import Config
 from shoal.simulations.processes.agent_process import ExpectationFailed, wait_until
 
-RELEASE = "0.8.0"
-"""The last release without `check_update_interval`."""
 ROWS = (("output cpu", "ms/s"), ("output bytes", "B/s"))
 """The key and the unit. Costs are per agent, and bytes include IP headers."""
-TARGET_RATIO = 1 / 3
 CHECK_INTERVAL_S = 10
-"""The interval in Consul's examples. Releases up to 0.8.0 publish the output of every such run."""
+"""The interval in Consul's examples."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,20 +48,14 @@ TINY_SCALE = Scale(agent_count=2, checks_per_agent=2, settle_s=0, idle_s=CHECK_I
 
 
 def measure_output(directory: Path, trees: Mapping[str, Path], scale: Scale) -> Iterator[Figure]:
-    """Yield the figures of each tree, and the ratios of "shoal" to `RELEASE` if that is one of the trees."""
+    """Yield the figures of each tree."""
     costs = {}
     for name, tree in trees.items():
         Progress("discovery").report(f"running checks with a timestamp on {scale.agent_count} agents of {name}")
         costs[name] = _measure_cluster(directory / f"output-{name}", tree, scale)
-    published_share = CHECK_INTERVAL_S / Config(data_dir=directory).check_update_interval
     for key, unit in ROWS:
         for name, own in costs.items():
             yield figure(f"{name}: {key}", unit, [own[key]])
-        if RELEASE in costs:
-            current, released = costs["shoal"][key], costs[RELEASE][key]
-            ratio = (current + published_share * max(0.0, released - current)) / released
-            note = f"includes 1/{1 / published_share:g} of the difference, for the output that is still held"
-            yield figure(f"ratio: {key}", f"x {RELEASE}", [ratio], at_most=TARGET_RATIO, note=note)
 
 
 def _measure_cluster(directory: Path, tree: Path, scale: Scale) -> dict[str, float]:

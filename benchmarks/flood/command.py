@@ -8,7 +8,7 @@ import click
 from shoal.benchmarks.arguments import Seconds
 from shoal.benchmarks.flood.loads import LOADS
 from shoal.benchmarks.flood.trial import Outcome, run_trial
-from shoal.benchmarks.release import list_versions, unpack
+from shoal.benchmarks.release import previous_release, unpack
 from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.child import signals_interrupt
 
@@ -20,7 +20,7 @@ DEFAULT_LOADS = ("bodies", "uploads", "logins", "readers", "keys", "pattern", "w
 @click.command("flood")
 @click.option("--load", "names", type=click.Choice(list(LOADS)), multiple=True, help="Run these loads together.")
 @click.option("--server", "servers", type=click.Choice(SERVERS), multiple=True, help="Default: each in turn.")
-@click.option("--release", type=click.Choice(list_versions()), help="Flood this release instead of the checkout.")
+@click.option("--release", type=click.Choice([previous_release()]), help="Flood this release instead of the checkout.")
 @click.option("--tls", "has_tls", is_flag=True, help="Serve both HTTP listeners over TLS.")
 @click.option("--hold-s", type=Seconds(), default=20.0, show_default=True, help="How long the clients stay.")
 @click.option(

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from shoal.benchmarks import journal, startup
-from shoal.benchmarks.compare.row import FAULTS, RELEASE, ROWS, Row
+from shoal.benchmarks.compare.row import FAULTS, ROWS, Row
 from shoal.benchmarks.discovery import command as discovery
 from shoal.benchmarks.discovery.failover import FAILOVER_ROWS, SCENARIOS
 from shoal.benchmarks.dns import measure as dns
@@ -116,7 +116,6 @@ TARGETS = {
     "1,000 simulated: last-no-grace": 2.0,
 }
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
-COLUMNS = {"shoal": "Shoal", RELEASE: f"Shoal {RELEASE}"} | PRODUCTS
 COMPARED = {row.our_key: row for row in ROWS}
 COMPARED_32 = {key: replace(row, at_most={}) for key, row in COMPARED.items()}
 """The target ratios of the faults are set for 100 nodes. Their absolute targets apply at any size."""
@@ -177,7 +176,7 @@ def markdown_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMPARED) -> Table:
-    """Tabulate each product's figures. Those of an older release only set the targets."""
+    """Tabulate each product's figures."""
     products = {name: title for name, title in PRODUCTS.items() if name in part.groups()}
     table = Table(part, ["", *products.values()])
     for key, label, unit in rows:
@@ -191,7 +190,7 @@ def _comparison(part: PartResult, rows: Rows, compared: Mapping[str, Row] = COMP
             theirs = part.readings.get(f"{peer}: {key}")
             if ours and theirs and ours.median > target * theirs.median > 0:
                 ratio = figure(ours.median / theirs.median)
-                table.misses.append(f"{label}: {ratio} times {COLUMNS[peer]}'s; the target ratio is {target:g}.")
+                table.misses.append(f"{label}: {ratio} times {PRODUCTS[peer]}'s; the target ratio is {target:g}.")
         table.rows.append([label, *cells.values()])
     return table
 
@@ -254,7 +253,7 @@ def _dns(part: PartResult) -> Table:
 
 
 def _discovery(part: PartResult, rows: Rows) -> Table:
-    """List the measured products. The figures of older releases only set the targets."""
+    """List the figures of this tree, and of Consul if it was measured."""
     titles = {name: discovery.PRODUCTS[name] for name in ("shoal", "consul")}
     return _by_group(part, {group: titles[group] for group in titles if group in part.groups()}, rows)
 

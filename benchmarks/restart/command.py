@@ -13,7 +13,7 @@ from shoal.benchmarks.arguments import json_option
 from shoal.benchmarks.compare.cpu_limit import why_no_cpu_limit
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.progress import Progress
-from shoal.benchmarks.release import is_in_history, list_versions, unpack
+from shoal.benchmarks.release import is_in_history, previous_release, unpack
 from shoal.benchmarks.restart.clients import PROGRAMS
 from shoal.benchmarks.restart.rollout import Plan, Restart, plan_catalog, restart_each
 from shoal.simulations.machine import ROOT, this_machine
@@ -30,7 +30,9 @@ RATE_MAX_PER_S = 50
 @click.command("restart")
 @click.option("--instances", "instance_count", type=click.IntRange(1, INSTANCES_MAX), default=10_000,
               show_default=True, help="The instances of the whole cluster.")  # fmt: skip
-@click.option("--release", type=click.Choice(list_versions()), help="Measure this release instead of the checkout.")
+@click.option(
+    "--release", type=click.Choice([previous_release()]), help="Measure this release instead of the checkout."
+)
 @click.option("--rate", "rate_per_s", type=click.IntRange(1, RATE_MAX_PER_S), default=10, show_default=True,
               help="Start this many lookups of each kind per second.")  # fmt: skip
 @click.option("--loss", type=click.IntRange(0, 50), default=0, help="Drop this percentage of packets between hosts.")

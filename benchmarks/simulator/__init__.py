@@ -1,1 +1,1 @@
-"""`shoal.testing.simulate`: its `speed` beside that of 0.4.0, and its `accuracy` beside real agents."""
+"""`shoal.testing.simulate`: its `speed`, and its `accuracy` beside real agents."""

@@ -21,8 +21,8 @@ from shoal.simulations.processes.network import why_not
 def command(only: str | None, is_tiny: bool, as_json: bool) -> int:
     """Measure `shoal.testing.simulate` on the loss of a zone. Each part takes about five minutes.
 
-    speed compares its CPU time with that of 0.4.0. asyncio compares an asyncio program with its Trio twin. accuracy
-    compares detection times with those of 12 real agents, and needs root, ip and nft.
+    speed measures its CPU time and memory. asyncio compares an asyncio program with its Trio twin. accuracy compares
+    detection times with those of 12 real agents, and needs root, ip and nft.
     """
     if only in (None, "accuracy") and (reason := why_not()):
         raise click.ClickException(f"{reason}: pass --only speed or --only asyncio")

@@ -4,18 +4,14 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from shoal.benchmarks.figure import Figure, figure
-from shoal.benchmarks.release import trees_with_release
+from shoal.simulations.machine import ROOT
 
-RELEASE = "0.4.0"
-CPU_SHARE_MAX = 0.25
 LARGE_CPU_MAX_S = 180.0
 LARGE_MEMORY_MAX_MIB = 4_096
 
-CURRENT = """
+PROGRAM = """
 import sys, trio
 from shoal.testing import simulate
 
@@ -31,43 +27,21 @@ size = int(sys.argv[1])
 third = size // 3
 simulate(script, {"a": size - 2 * third, "b": third, "c": third}, latency="40ms", host_timeout="10s")
 """
-RELEASED = """
-import sys, trio
-from shoal.simulations.operations import simulate
-
-async def script(cluster):
-    await trio.sleep(5)
-    for machine in cluster.machines[-(size // 3):]:
-        await machine.lose()
-    await trio.sleep(30)
-    assert len((await cluster["n1"].dig("web.service.consul")).records) == len(cluster.running)
-
-size = int(sys.argv[1])
-simulate(script, size, host_timeout="10s")
-"""
-"""That release has no zones. It registers `web` and one more service on each machine by itself."""
 
 
 def measure_speed(size: int, large_size: int) -> Iterator[Figure]:
-    """Run the script once with each version, and once with a large cluster."""
-    with TemporaryDirectory(prefix="shoal-") as directory:
-        trees = trees_with_release(RELEASE, Path(directory))
-        at_most = None
-        if RELEASE in trees:
-            released_s, _ = _run(RELEASED, trees[RELEASE], size)
-            at_most = CPU_SHARE_MAX * released_s
-            yield figure(f"{size} nodes, CPU of {RELEASE}", "s", [released_s])
-    cpu_s, _ = _run(CURRENT, trees["shoal"], size)
-    yield figure(f"{size} nodes, CPU", "s", [cpu_s], at_most=at_most)
-    cpu_s, memory_mib = _run(CURRENT, trees["shoal"], large_size)
+    """Run the program once at each size."""
+    cpu_s, _ = _run(size)
+    yield figure(f"{size} nodes, CPU", "s", [cpu_s])
+    cpu_s, memory_mib = _run(large_size)
     yield figure(f"{large_size} nodes, CPU", "s", [cpu_s], at_most=LARGE_CPU_MAX_S)
     yield figure(f"{large_size} nodes, peak RSS", "MiB", [memory_mib], at_most=LARGE_MEMORY_MAX_MIB)
 
 
-def _run(program: str, tree: Path, size: int) -> tuple[float, float]:
-    """Return a program's CPU seconds and its peak memory in MiB."""
-    command = [sys.executable, "-P", "-c", program, str(size)]
-    with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": str(tree)}) as process:
+def _run(size: int) -> tuple[float, float]:
+    """Return the program's CPU seconds and its peak memory in MiB."""
+    command = [sys.executable, "-P", "-c", PROGRAM, str(size)]
+    with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": str(ROOT)}) as process:
         _, status, usage = os.wait4(process.pid, 0)
     if status:
         raise RuntimeError(f"the simulation of {size} nodes failed")

@@ -13,7 +13,7 @@ import click
 
 from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.figure import format_columns
-from shoal.benchmarks.release import list_versions, unpack
+from shoal.benchmarks.release import previous_release, unpack
 from shoal.benchmarks.stalls.growth import Grower
 from shoal.benchmarks.stalls.operations import Operation, encode_sizes, examples, http_operations, rpc_operations
 from shoal.benchmarks.stalls.target import CONSUL, NATIVE, Cost, Target
@@ -44,7 +44,7 @@ class Finding:
 @click.command("stalls")
 @click.option("--seed", type=int, default=1, show_default=True, help="Chooses the patterns that strings are made of.")
 @click.option("--only", multiple=True, metavar="TEXT", help="Search only operations that contain this. Repeatable.")
-@click.option("--release", type=click.Choice(list_versions()), help="Search a release instead of this tree.")
+@click.option("--release", type=click.Choice([previous_release()]), help="Search a release instead of this tree.")
 @tiny_option
 @json_option
 def command(seed: int, only: tuple[str, ...], release: str | None, is_tiny: bool, as_json: bool) -> int:

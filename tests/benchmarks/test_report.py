@@ -12,7 +12,7 @@ from shoal.benchmarks.report.chart import describe_chart
 from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_blocks, render_page
 from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
 from shoal.benchmarks.report.summary import HEADLINES, SUMMARIES, render_headlines, render_summary
-from shoal.benchmarks.report.tables import build_tables, missed_targets
+from shoal.benchmarks.report.tables import missed_targets
 from shoal.simulations.machine import ROOT, Machine
 from tests.support.generated import REGENERATE
 
@@ -90,16 +90,6 @@ def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, i
 def test_detection_and_watch_targets(part, ours, theirs, is_missed):
     readings = {key: Reading(value) for key, value in (ours | theirs).items()}
     assert len(missed_targets({part: PartResult("command", "machine", "commit", {}, readings)})) == is_missed
-
-
-def test_older_release_sets_targets_but_gets_no_column():
-    costs = {"shoal": 80, "serf": 40, "0.5.0": 100}
-    readings = {f"{name}: partition_total_cpu": Reading(cost) for name, cost in costs.items()}
-    results = read_results(ROOT) | {"heal100": PartResult("command", "machine", "commit", {}, readings)}
-    table = build_tables(results)["heal100"].render("heal100")
-    assert "| Shoal | Serf |\n" in table
-    assert "| 80.0 ms | 40.0 ms |\n" in table
-    assert ["target ratio is 0.75" in miss for miss in missed_targets(results) if "heal100" in miss] == [True]
 
 
 def make_part(readings: dict[str, float], **tools: str) -> PartResult:

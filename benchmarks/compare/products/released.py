@@ -1,19 +1,18 @@
-"""A release of Shoal, unpacked from the git history and run under this interpreter."""
+"""The previous release of Shoal, unpacked from the git history and run under this interpreter."""
 
 from pathlib import Path
 
 from shoal.benchmarks.compare.products.product import NodeSpec
 from shoal.benchmarks.compare.products.shoal import Shoal
-from shoal.benchmarks.compare.row import RELEASE
-from shoal.benchmarks.release import SHOAL, is_in_history, unpack
+from shoal.benchmarks.release import SHOAL, is_in_history, previous_release, unpack
 
 
 class ReleasedShoal(Shoal):
-    """`shoal agent` of a release, whose version is the product's name."""
+    """`shoal agent` of that release, whose version is the product's name."""
 
-    def __init__(self, version: str = RELEASE) -> None:
+    def __init__(self) -> None:
         super().__init__()
-        self.name = version
+        self.name = previous_release()
 
     def why_not(self) -> str:
         """Return advice if this is a shallow clone or a source archive."""

@@ -11,7 +11,7 @@ import pytest
 from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.command import PEERS
 from shoal.benchmarks.compare.row import EVENTS, ROWS
-from shoal.benchmarks.release import list_versions
+from shoal.benchmarks.release import previous_release
 from shoal.simulations.machine import ROOT
 from shoal.simulations.processes.private_network import why_no_network
 from tests.support.polling import wait_until
@@ -76,7 +76,7 @@ def test_compare_shoal_alone(capsys: pytest.CaptureFixture[str], tmp_path: Path)
 
 @pytest.mark.end_to_end
 @LINUX
-@pytest.mark.parametrize("name", sorted(set(PEERS) - {"bare", *list_versions()}))
+@pytest.mark.parametrize("name", sorted(set(PEERS) - {"bare", previous_release()}))
 @pytest.mark.long
 def test_compare_runs_a_peer_with_and_without_encryption(capsys: pytest.CaptureFixture[str], name: str) -> None:
     if reason := PEERS[name].why_not():

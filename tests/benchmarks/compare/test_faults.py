@@ -16,8 +16,10 @@ from shoal.benchmarks.compare.network import SwitchedNetwork, why_no_switch
 from shoal.benchmarks.compare.products.product import NodeSpec
 from shoal.benchmarks.compare.products.released import ReleasedShoal
 from shoal.benchmarks.compare.products.shoal import Shoal
-from shoal.benchmarks.compare.row import FAULTS, RELEASE, ROWS
+from shoal.benchmarks.compare.row import FAULTS, ROWS
+from shoal.benchmarks.release import previous_release
 
+RELEASE = previous_release()
 ALIVE, SUSPECT, FAILED = ObservedStatus.ALIVE, ObservedStatus.SUSPECT, ObservedStatus.FAILED
 
 

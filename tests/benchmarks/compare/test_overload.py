@@ -11,9 +11,10 @@ from shoal.benchmarks.compare.command import read_peers
 from shoal.benchmarks.compare.cpu_limit import CpuLimit, own_cgroup, why_no_cpu_limit
 from shoal.benchmarks.compare.events import EventHistory, Observation, ObservedStatus
 from shoal.benchmarks.compare.faults import FAULT_PRODUCTS
-from shoal.benchmarks.compare.row import OVERLOAD, OVERLOAD_RELEASE, ROWS
+from shoal.benchmarks.compare.row import OVERLOAD, ROWS
 from shoal.benchmarks.process import Process
 from shoal.benchmarks.process_cost import parse_udp_queue_size
+from shoal.benchmarks.release import previous_release
 
 UDP_TABLE = """\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode ref pointer drops
@@ -29,10 +30,10 @@ def leftover_cgroups():
     return lambda: list(own_cgroup().glob(f"shoal-benchmark-{os.getpid()}-*"))
 
 
-def test_any_recorded_release_can_be_a_peer():
-    peers = read_peers("0.6.0,0.5.0")
-    assert [peer.with_api().name for peer in peers] == ["0.6.0", "0.5.0"]
-    assert all(peer.name in FAULT_PRODUCTS for peer in peers)
+def test_previous_release_can_be_a_peer():
+    (peer,) = read_peers(previous_release())
+    assert peer.with_api().name == previous_release()
+    assert peer.name in FAULT_PRODUCTS
 
 
 def test_queue_size_is_that_of_the_port():
@@ -73,12 +74,9 @@ def test_cgroup_holds_one_process_and_is_removed_after_an_error(leftover_cgroups
 @pytest.mark.end_to_end
 @pytest.mark.long
 @pytest.mark.parametrize("stage", OVERLOAD)
-def test_tiny_run_measures_this_tree_and_the_release(leftover_cgroups, capsys, stage):
-    (release,) = read_peers(OVERLOAD_RELEASE)
-    if reason := release.why_not():
-        pytest.skip(reason)
+def test_tiny_run_reports_every_row(leftover_cgroups, capsys, stage):
     assert main(["compare", "--tiny", "--json", "--nodes", "5", "--millicores", "100", "--only", stage]) == 0
     lines = json.loads(capsys.readouterr().out)["lines"]
     assert {line["key"] for line in lines} == {row.key for row in ROWS if row.stage == stage}
-    assert all(set(line["figures"]) == {"shoal", OVERLOAD_RELEASE} for line in lines)
+    assert all(set(line["figures"]) == {"shoal"} for line in lines)
     assert not leftover_cgroups()
