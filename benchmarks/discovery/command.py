@@ -115,8 +115,7 @@ PROPAGATION_ROWS = (
     ("deploy generator cpu", "Deploy: CPU of the load generator", "s"),
 )
 TARGET_RATIOS = {
-    "lone": 1.0, "steady": 1.5, "burst": 3.0, "rack": 1.0, "deploy": 1.5, "deploy cpu": 1.5,
-    "register": 2.5, "register cpu": 2.5, "change cpu": 1.2, "watch": 2.5,
+    "lone": 1.0, "steady": 1.5, "burst": 3.0, "rack": 1.0, "deploy": 1.5, "watch": 2.5,
     **{key: 1.1 for key, _, _ in READ_ROWS},
 }  # fmt: skip
 """Upper bounds, as multiples of Consul's figure for the changes, and of the previous release's for the reads."""

@@ -3,11 +3,11 @@
     first suspicion   e/(e-1) probe intervals in the limit (SWIM, section 3.1)
     verdict           and alpha * max(1, log10 n) probe intervals, Lifeguard's shortest suspicion
     dissemination     2 ln n / fan-out rounds of gossip (SWIM, section 4.1)
-    idle              a ping and an ack per member and probe interval, a sync per member and ten sync periods
+    idle              per member: 3 heartbeats, 2 pings and 2 acks in three intervals, and a sync in ten sync periods
 
 Times are in seconds, averaged over many crashes or changes. A single sample can be near zero or twice the mean. The
-detection times are those of plain SWIM. Watch connections beat them for a process that exits, but not for a silent
-host.
+detection times are those of plain SWIM. They are a reference and not a target: Shoal is faster, because of watch
+connections if a process exits, and because of heartbeats and the host timeout if a host goes silent.
 """
 
 from math import log

@@ -20,9 +20,7 @@ def test_tiny_run_fills_the_table():
     find_program("consul")
     part = PARTS["discovery"].measure(this_machine(), is_tiny=True)
     readings = part.readings
-    assert readings["shoal: change cpu"].at_most == pytest.approx(
-        1.2 * readings["consul: change cpu"].median, rel=0.001
-    )
+    assert readings["shoal: watch"].at_most == pytest.approx(2.5 * readings["consul: watch"].median, rel=0.001)
     assert readings["shoal: restart"].median > 0
     assert readings["shoal: restart wrong"].median == readings["shoal: newcomer wrong"].median == 0
     assert "Reads of a service" in render_summary({"discovery": part}, "consul")

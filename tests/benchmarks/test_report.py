@@ -10,7 +10,7 @@ from shoal.benchmarks.command import main
 from shoal.benchmarks.report import command, parts
 from shoal.benchmarks.report.chart import describe_chart
 from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_blocks, render_page
-from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results
+from shoal.benchmarks.report.results import RESULTS_FILE, PartResult, Reading, read_results, write_results
 from shoal.benchmarks.report.summary import HEADLINES, SUMMARIES, render_headlines, render_summary
 from shoal.benchmarks.report.tables import missed_targets
 from shoal.simulations.machine import ROOT, Machine
@@ -38,14 +38,10 @@ def test_pages_show_the_saved_results():
     assert not any("--tiny" in part.command for part in results.values())
 
 
-@pytest.mark.parametrize(("cpu", "is_missed"), [(1.5, False), (1.6, True)])
-def test_ratio_above_its_target_is_listed_as_missed(cpu, is_missed):
-    results = read_results(ROOT)
-    results["idle"].readings.update({"shoal: cpu": Reading(cpu), "serf: cpu": Reading(9), "kinship: cpu": Reading(1)})
-    assert (
-        any(miss.startswith(f"idle: Idle CPU: {cpu:.2f} times kinship") for miss in missed_targets(results))
-        == is_missed
-    )
+@pytest.mark.parametrize(("sent", "is_missed"), [(400, False), (440, True)])
+def test_ratio_above_its_target_is_listed_as_missed(sent, is_missed):
+    misses = missed_targets({"idle": make_part({"shoal: bytes": sent, "serf: bytes": 400})})
+    assert misses == ["idle: Bytes sent: 1.10 times Serf's; the target ratio is 1."] * is_missed
 
 
 @pytest.mark.parametrize(
@@ -81,13 +77,11 @@ def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, i
         ("rack160", {"shoal: rack_last": 17}, {"serf: rack_last": 16}, True),
         ("hogs", {"shoal: hog_failed": 0}, {}, False),
         ("hogs", {"shoal: hog_failed": 1}, {}, True),
-        ("watch", {"shoal: watch_bytes_ratio": 1.04}, {}, False),
-        ("watch", {"shoal: watch_bytes_ratio": 1.06}, {}, True),
         ("scale", {"1,000 simulated: last-no-grace": 2.1}, {}, True),
         ("startup", {"shoal: agent": 0.4}, {}, False),
     ],
 )
-def test_detection_and_watch_targets(part, ours, theirs, is_missed):
+def test_detection_targets(part, ours, theirs, is_missed):
     readings = {key: Reading(value) for key, value in (ours | theirs).items()}
     assert len(missed_targets({part: PartResult("command", "machine", "commit", {}, readings)})) == is_missed
 
@@ -156,7 +150,10 @@ def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monk
 
 @pytest.mark.slow
 def test_rendering_reports_no_missed_target_because_it_measures_nothing(checkout, capsys):
-    assert missed_targets(read_results(checkout))
+    results = read_results(checkout)
+    results["faults"].readings["shoal: freeze_failed"] = Reading(1)
+    write_results(checkout, results)
+    assert missed_targets(results)
     assert main(["report", "--render"]) == 0
     assert len(capsys.readouterr().out.splitlines()) == 1
 

@@ -1,4 +1,4 @@
-"""A node that only pings and acks, at Shoal's rate. Usage: NAME HOST:PORT KEY [SEED...]. Prints one line per peer.
+"""A node that only pings and acks, once a second. Usage: NAME HOST:PORT KEY [SEED...]. Prints one line per peer.
 
 This is the lower bound on the cost of a membership engine in Python: epoll, a packed message, encryption and a
 dictionary. It has no failure detection, gossip or storage. Like Shoal, it probes early if a ping has just woken it.

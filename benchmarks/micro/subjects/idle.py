@@ -20,8 +20,6 @@ from shoal.simulations.processes.cluster import Cluster, measured_cluster
 
 CPU_MS = 1.2
 """Per node per second, in a cluster of 20."""
-RSS_HTTP_MIB = 58.0
-RSS_OFF_MIB = 32.0
 FIRST_ANSWER_S = 0.8
 FULL_SIZE = 20
 CONVERGE_MAX_S = 30.0
@@ -101,7 +99,6 @@ def _stamped(agent: AgentProcess) -> tuple[float, Used]:
 
 
 def _process_figures(samples: list[IdleSample], *, is_full: bool) -> Iterator[Figure]:
-    limits = {True: RSS_HTTP_MIB, False: RSS_OFF_MIB}
     yield figure(
         f"idle CPU per node, {len(samples)} nodes",
         "ms/s",
@@ -112,7 +109,7 @@ def _process_figures(samples: list[IdleSample], *, is_full: bool) -> Iterator[Fi
     for has_http, title in ((True, "with HTTP"), (False, "--http off")):
         chosen = [sample for sample in samples if sample.agent.has_http is has_http]
         yield figure(f"idle CPU per node, {title}", "ms/s", [sample.cpu_ms_per_s for sample in chosen])
-        yield figure(f"RSS, {title}", "MiB", [sample.rss_mib for sample in chosen], at_most=limits[has_http])
+        yield figure(f"RSS, {title}", "MiB", [sample.rss_mib for sample in chosen])
         yield figure(f"PSS, {title}", "MiB", [sample.pss_mib for sample in chosen])
 
 

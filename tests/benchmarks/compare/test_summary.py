@@ -18,12 +18,12 @@ def _line(summary: ComparisonSummary, node_count: int, title: str) -> Line:
 def test_a_row_has_medians_and_the_ratio_to_each_peer() -> None:
     summary = ComparisonSummary(PRODUCTS)
     for ours, theirs in ((0.2, 1.0), (0.5, 1.0), (0.3, 2.0)):
-        summary.add("shoal", 20, {"cpu": ours, "cpu_off": 0.1, "cpu_http": 0.2})
-        summary.add("serf", 20, {"cpu": theirs})
-    line = _line(summary, 20, "idle CPU per node")
+        summary.add("shoal", 20, {"bytes": ours, "cpu_off": 0.1})
+        summary.add("serf", 20, {"bytes": theirs, "cpu": theirs})
+    line = _line(summary, 20, "idle IP bytes per node, all encrypted")
     assert (line.figures["shoal"].median, line.figures["serf"].median) == (0.3, 1.0)
     aim = line.aims["serf"]
-    assert (aim.ratio, aim.aim, aim.is_met) == (0.3, "<= 0.3", True)
+    assert (aim.ratio, aim.aim, aim.is_met) == (0.3, "<= 1", True)
     assert _line(summary, 20, "idle CPU per node, our HTTP off").aims["serf"].ratio == pytest.approx(0.1)
 
 
