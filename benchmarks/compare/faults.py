@@ -27,8 +27,6 @@ BATCH = 10
 """Nodes that are started together."""
 BOOT_POLL_S = 0.1
 """These starts are not timed, and polling their ports more often would take a core away from them."""
-HOST_ROUNDS = 3
-"""Dead hosts per repetition. The wait for the first random probe of a single victim varies by seconds."""
 OUTAGE_S = 3.0
 SIGSTOP_S = 6.0
 FREEZE_GROUPS = 10
@@ -268,9 +266,10 @@ def partition_alarms(
     return suspected, failed
 
 
-def list_rounds(stages: Collection[str], repetitions: int) -> tuple[str, ...]:
+def list_rounds(stages: Collection[str], repetitions: int, scale: ComparisonScale) -> tuple[str, ...]:
     """Return the rounds of the selected stages, in the order in which they run."""
-    counts = {"host": HOST_ROUNDS * repetitions, "rack": repetitions, "partition": repetitions, "transient": 1}
+    host_count = max(scale.host_rounds, repetitions)
+    counts = {"host": host_count, "rack": repetitions, "partition": repetitions, "transient": 1}
     return tuple(stage for stage, count in counts.items() if stage in stages for _ in range(count))
 
 

@@ -57,6 +57,8 @@ class ComparisonScale:
     burst_events: int = 5_000
     drain_s: float = 30.0
     """How long to wait for missing events after the last one was fired: one period of Serf's push-pulls."""
+    host_rounds: int = 12
+    """The fewest dead hosts per cluster. The wait until a single victim is first missed varies by seconds."""
     fault_max_s: float = 120.0
     """The timeout for detecting a fault, and for recovering from it. At 100 nodes, Serf's push-pulls are 90 s apart."""
     quiet_s: float = 3.0
@@ -87,6 +89,7 @@ class ComparisonScale:
             steady_s=0.25,
             burst_events=100,
             drain_s=5.0,
+            host_rounds=2,
             quiet_s=1.0,
             aftermath_s=1.0,
             freeze_s=2.0,

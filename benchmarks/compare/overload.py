@@ -1,7 +1,7 @@
 """The stages in which agents lack CPU time: a starved member, a starved seed, and a cluster that outgrows its host.
 
-They run only for Shoal and its previous release. No agent serves HTTP, and none ever fails, so every alarm is false. Alarms are
-counted once per observer. A wait that times out is recorded as its limit, and counted as `stuck`.
+They run only for Shoal and its previous release. No agent serves HTTP, and none ever fails, so every alarm is false.
+Alarms are counted once per observer. A wait that times out is recorded as its limit, and counted as `stuck`.
 """
 
 import signal

@@ -98,7 +98,7 @@ def make_plan(products: Sequence[Product], selection: ComparisonOptions, scale: 
     """Return the clusters to run. Each repetition covers every size and product, and rotates the product order."""
     return [
         *_cycles(products, selection),
-        *_faults([product for product in products if product.name in FAULT_PRODUCTS], selection),
+        *_faults([product for product in products if product.name in FAULT_PRODUCTS], selection, scale),
         *_starts(products, selection),
         *_hogs(products, selection, scale),
     ]
@@ -123,8 +123,8 @@ def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterat
                         yield ProductTurn(kind, product, node_count, number)
 
 
-def _faults(products: Sequence[Product], selection: ComparisonOptions) -> Iterator[ProductTurn]:
-    rounds = list_rounds(selection.stages, selection.repetitions)
+def _faults(products: Sequence[Product], selection: ComparisonOptions, scale: ComparisonScale) -> Iterator[ProductTurn]:
+    rounds = list_rounds(selection.stages, selection.repetitions, scale)
     for node_count in selection.node_counts:
         if {*rounds} == {"partition"}:
             yield from _alternating_partitions(products, node_count, selection.repetitions)

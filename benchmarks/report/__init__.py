@@ -2,6 +2,6 @@
 
     python -m benchmarks report
 
-Reading order: `results` (the file of saved results), `parts` (which benchmarks run), `tables` and `chart` (how the
-results are shown), `pages` (where they go), `command`.
+Reading order: `results` (the file of saved results), `parts` (which benchmarks run), `tables`, `summary` and `chart`
+(how the results are shown), `outage` (the one figure that is computed), `pages` (where they go), `command`.
 """

@@ -33,7 +33,7 @@ OUTPUTS = (RESULTS_FILE, CHART_FILE, *PAGES)
 def command(only: tuple[str, ...], files: tuple[Path, ...], render: bool, is_tiny: bool) -> int:
     """Measure the published figures and regenerate their tables and chart.
 
-    Updates docs/performance.md, its chart, README.md and benchmarks/README.md. A full run takes about an hour. Run
+    Updates docs/performance.md, its chart, README.md and benchmarks/README.md. A full run takes about 70 minutes. Run
     it as root on an otherwise idle Linux machine, after `make peers clients`.
 
     Each part is saved to docs/performance.json as soon as it finishes. If a part fails, the others still run and the

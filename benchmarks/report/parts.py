@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from shoal.benchmarks.compare.command import USUAL_PEERS
 from shoal.benchmarks.report.results import PartResult, Reading
 from shoal.protocol.error import InvalidRequest
@@ -103,11 +105,16 @@ def _reading(figure: Output) -> Reading:
     return Reading(_rounded(figure["median"]), low, high, figure["at_most"])
 
 
+def _reading_with_rounds(figure: Output) -> Reading:
+    reading = _reading(figure)
+    return reading if reading.low is None else replace(reading, rounds=figure["sample_count"])
+
+
 def _read_comparison(output: Output) -> Readings:
     if not output["turns"] or len(output["turns"]) < output["planned_turns"]:
         raise PartFailed(" ".join(output["notes"]))
     return {
-        f"{product}: {line['our_key']}": _reading(figure)
+        f"{product}: {line['our_key']}": _reading_with_rounds(figure)
         for line in output["lines"]
         for product, figure in line["figures"].items()
     }

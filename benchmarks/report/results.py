@@ -17,6 +17,8 @@ class Reading(msgspec.Struct, frozen=True, omit_defaults=True):
     low: float | None = None
     high: float | None = None
     at_most: float | None = None
+    rounds: int | None = None
+    """The number of samples, for the readings of `compare` that have a range."""
 
 
 @dataclass(frozen=True, slots=True)

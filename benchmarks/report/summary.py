@@ -5,9 +5,10 @@ from math import inf
 from textwrap import fill
 from typing import NamedTuple
 
+from shoal.benchmarks.report.outage import tolerated_outages_s
 from shoal.benchmarks.report.parts import PROPAGATION_PARTS, TOOLS
 from shoal.benchmarks.report.results import Reading, Results
-from shoal.benchmarks.report.tables import format_range, format_reading, markdown_table
+from shoal.benchmarks.report.tables import ABSENT, format_range, format_reading, markdown_table
 
 LINE_WIDTH = 120
 SATURATED_MARK = "†"
@@ -25,11 +26,19 @@ class Comparison(NamedTuple):
     is_saturated: bool = False
     """Whether the agents together need more than two cores, so that a host for each would change the figure."""
     is_higher_better: bool = False
+    outage_among: int | None = None
+    """For a dead host, the size of the cluster. The outage that is tolerated at that size follows in the next row."""
 
     @property
     def title(self) -> str:
         """The label, with the mark that the pages explain."""
         return f"{self.label} {SATURATED_MARK}" if self.is_saturated else self.label
+
+    def title_for(self, ours: Reading) -> str:
+        """Return the title. That of a dead host adds the number of rounds, if it was saved."""
+        if self.outage_among is None or ours.rounds is None:
+            return self.title
+        return self._replace(label=f"{self.label}, {ours.rounds} rounds").title
 
 
 class Headline(NamedTuple):
@@ -52,9 +61,11 @@ def _at_both_sizes(key: str, label: str, unit: str, *, saturates_from: float = i
 
 BESIDE_SERF = (
     Comparison("events", "kill_last", "Detect a crashed process, 1 of 20", "s"),
-    Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s"),
-    Comparison("faults", "host_last", "Detect a dead host, 1 of 100", "s", is_saturated=True),
-    Comparison("faults", "host_spread", "First to last verdict on that host, at worst", "s", is_saturated=True),
+    Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s", outage_among=32),
+    Comparison("faults", "host_last", "Detect a dead host, 1 of 100", "s", is_saturated=True, outage_among=100),
+    Comparison(
+        "faults", "host_spread", "First to last verdict on a dead host among 100, at worst", "s", is_saturated=True
+    ),
     Comparison("faults32", "rack_last", "Detect a dead rack, 8 of 32", "s"),
     Comparison("faults", "rack_last", "Detect a dead rack, 25 of 100", "s", is_saturated=True),
     Comparison("faults", "rack_bytes", "Sent per survivor for that rack", "kB"),
@@ -93,7 +104,7 @@ SUMMARIZED_PARTS = frozenset(row.part for rows in SUMMARIES.values() for row in 
 """No page has their full tables, which would repeat the summary's figures."""
 HEADLINE_PRODUCTS = {"shoal": "Shoal", "serf": TOOLS["serf"], "consul": TOOLS["consul"]}
 HEADLINES = (
-    Headline(Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s")),
+    Headline(Comparison("faults32", "host_last", "Detect a dead host, 1 of 32", "s", outage_among=32)),
     Headline(Comparison("heal100", "partition_total_cpu", "CPU per node to detect and heal a partition of 100", "ms")),
     Headline(Comparison(PROPAGATION_PARTS[20], "lone", "A health change reaches its watchers, 20 nodes", "s")),
     Headline(
@@ -118,9 +129,25 @@ def render_summary(results: Results, other: str) -> str:
         ours = readings.get(f"shoal: {row.key}")
         theirs = readings.get(f"{other}: {row.key}")
         if ours is not None and theirs is not None:
-            winner = _name_winner(row, ours, TOOLS[other], theirs)
-            rows.append([row.title, _format(ours, row.unit), _format(theirs, row.unit), winner])
+            winner = _name_winner(ours, TOOLS[other], theirs, is_higher_better=row.is_higher_better)
+            rows.append([row.title_for(ours), _format(ours, row.unit), _format(theirs, row.unit), winner])
+            if row.outage_among is not None:
+                rows.append(_compare_outages(row.outage_among, other))
     return markdown_table(["", "Shoal", TOOLS[other], "Better"], rows)
+
+
+def _format_outages(node_count: int, products: Iterable[str]) -> list[str]:
+    """Return the label of the tolerated outage, and a cell for each product."""
+    outages_s = tolerated_outages_s(node_count)
+    cells = [f"{outages_s[name]:.1f} s" if name in outages_s else ABSENT for name in products]
+    return [f"Outage tolerated among {node_count} (computed, not measured)", *cells]
+
+
+def _compare_outages(node_count: int, other: str) -> list[str]:
+    outages_s = tolerated_outages_s(node_count)
+    ours, theirs = Reading(outages_s["shoal"]), Reading(outages_s[other])
+    winner = _name_winner(ours, TOOLS[other], theirs, is_higher_better=True)
+    return [*_format_outages(node_count, ("shoal", other)), winner]
 
 
 def _format(reading: Reading | None, unit: str) -> str:
@@ -128,11 +155,11 @@ def _format(reading: Reading | None, unit: str) -> str:
     return text if reading is None else text + format_range(reading)
 
 
-def _name_winner(row: Comparison, ours: Reading, other: str, theirs: Reading) -> str:
+def _name_winner(ours: Reading, other: str, theirs: Reading, *, is_higher_better: bool) -> str:
     lower, higher = sorted((ours.median, theirs.median))
     if higher <= lower * LEVEL_RATIO or _ranges_overlap(ours, theirs):
         return "Level"
-    best = higher if row.is_higher_better else lower
+    best = higher if is_higher_better else lower
     return "Shoal" if ours.median == best else other
 
 
@@ -149,8 +176,11 @@ def render_headlines(results: Results) -> str:
     rows = []
     for headline in HEADLINES:
         readings = {product: headline.find_reading(results, product) for product in HEADLINE_PRODUCTS}
-        if readings["shoal"] is not None:
-            rows.append([headline.row.title, *(_format(one, headline.row.unit) for one in readings.values())])
+        row, ours = headline.row, readings["shoal"]
+        if ours is not None:
+            rows.append([row.title_for(ours), *(_format(one, row.unit) for one in readings.values())])
+            if row.outage_among is not None:
+                rows.append(_format_outages(row.outage_among, HEADLINE_PRODUCTS))
     return markdown_table(["Encrypted, with LAN timings", *titles], rows)
 
 

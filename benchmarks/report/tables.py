@@ -113,7 +113,8 @@ TARGETS = {
     "1,000 simulated: last-no-grace": 2.0,
 }
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
-COMPARED = {row.our_key: row for row in ROWS}
+COMPARED = {row.our_key: row for row in ROWS if row.stage != "plain"}
+"""The rows of the plain stage reuse Shoal's idle readings, and would hide their targets."""
 COMPARED_32 = {key: replace(row, at_most={}) for key, row in COMPARED.items()}
 """The target ratios of the faults are set for 100 nodes. Their absolute targets apply at any size."""
 COMPARED_160 = COMPARED | {"rack_last": replace(COMPARED["rack_last"], at_most={"serf": 1.0})}

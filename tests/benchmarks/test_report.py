@@ -7,6 +7,7 @@ from html import escape
 import pytest
 
 from shoal.benchmarks.command import main
+from shoal.benchmarks.compare.summary import ComparisonSummary
 from shoal.benchmarks.report import command, parts
 from shoal.benchmarks.report.chart import describe_chart
 from shoal.benchmarks.report.pages import BLOCK, CHART_FILE, PAGES, render_blocks, render_page
@@ -96,9 +97,10 @@ def test_headlines_leave_out_unmeasured_rows_and_mark_unmeasured_products() -> N
         "propagation60": make_part({"shoal: burst": 2, "consul: burst": 1}, Consul="3.4"),
         "dns": make_part({"consul: A 3": 90}),
     }
-    head, _, host, burst = render_headlines(results).splitlines()
+    head, _, host, outage, burst = render_headlines(results).splitlines()
     assert head.endswith("| Shoal | Serf 1.2 | Consul 3.4 |")
     assert host.endswith("| 5.50 s | 10.0 s | - |")
+    assert outage.endswith("32 (computed, not measured) | 4.9 s | 7.0 s | - |")
     assert burst.endswith("† | 2.00 s | - | 1.00 s |")
 
 
@@ -110,7 +112,8 @@ def test_headline_for_memory_takes_only_consuls_figure_from_another_part() -> No
 
 
 def test_every_headline_is_measured_and_repeats_a_row_of_a_summary() -> None:
-    assert len(render_headlines(read_results(ROOT)).splitlines()[2:]) == len(HEADLINES)
+    table = render_headlines(read_results(ROOT))
+    assert all(f"| {headline.row.label}" in table for headline in HEADLINES)
     summarized = {(row.part, row.key): row for rows in SUMMARIES.values() for row in rows}
     for row, elsewhere in HEADLINES:
         original = summarized[row.part, row.key]
@@ -192,13 +195,28 @@ def test_summary_names_the_better_product(part, key, other, ours, theirs, ending
 def test_overlapping_ranges_are_level():
     readings = {"shoal: host_last": Reading(9.12, 5.57, 12.0), "serf: host_last": Reading(10.8, 10.6, 11.4)}
     table = render_summary({"faults": PartResult("command", "machine", "commit", {}, readings)}, "serf")
-    assert table.endswith("| 9.12 s (5.57 to 12.0) | 10.8 s (10.6 to 11.4) | Level |\n")
+    assert "| 9.12 s (5.57 to 12.0) | 10.8 s (10.6 to 11.4) | Level |\n" in table
+
+
+@pytest.mark.parametrize(("part", "node_count", "serf_outage"), [("faults32", 32, "7.0 s"), ("faults", 100, "9.0 s")])
+def test_dead_host_shows_its_rounds_the_slowest_and_the_tolerated_outage(part, node_count, serf_outage):
+    summary = ComparisonSummary(["shoal", "serf"])
+    for extra_s in [0.0] * 11 + [0.5]:
+        summary.add("shoal", node_count, {"host_last": 5.5 + extra_s})
+        summary.add("serf", node_count, {"host_last": 9.0 + extra_s})
+    output = {"turns": [{}], "planned_turns": 1, "lines": [line.as_json() for line in summary.lines(node_count)]}
+    result = parts.PARTS[part].to_result(output, Machine("cpu", 2, "Linux", "CPython", "abc"), is_tiny=False)
+
+    host, outage = render_summary({part: result}, "serf").splitlines()[2:]
+    assert f"1 of {node_count}, 12 rounds" in host
+    assert host.endswith("| 5.50 s (5.50 to 6.00) | 9.00 s (9.00 to 9.50) | Shoal |")
+    assert outage.endswith(f"{node_count} (computed, not measured) | 4.9 s | {serf_outage} | Serf |")
 
 
 @pytest.mark.parametrize("other", SUMMARIES)
 def test_every_row_of_the_summary_is_measured(other):
     table = render_summary(read_results(ROOT), other)
-    missing = {(row.part, row.key) for row in SUMMARIES[other] if f"| {row.title} |" not in table}
+    missing = {(row.part, row.key) for row in SUMMARIES[other] if f"| {row.label}" not in table}
     assert not missing
 
 

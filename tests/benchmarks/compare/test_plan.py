@@ -38,6 +38,11 @@ def test_fault_stages_and_repetitions_share_one_cluster() -> None:
     assert turns == [("faults", size, name) for size in (5, 20) for name in ("shoal", "serf")]
 
 
+def test_each_product_loses_twelve_hosts_even_in_one_repetition() -> None:
+    plan = _plan("host", "rack", repetitions=1)
+    assert [(turn.rounds.count("host"), turn.rounds.count("rack")) for turn in plan] == [(12, 1)] * 4
+
+
 def test_partition_alone_alternates_between_clusters_that_stay_up() -> None:
     plan = _plan("partition", repetitions=2)
     small = [(turn.product.name, turn.rounds[-1], turn.keeps_clusters) for turn in plan[:6]]
