@@ -57,6 +57,8 @@ class Links:
     def __init__(self) -> None:
         self.loss = 0.0
         """The share of all packets that is lost at random. TCP retransmits them."""
+        self.inbound_loss: dict[str, float] = {}
+        """The share of the packets from other machines that each of these machines drops at random."""
         self._faults: list[_Fault | _GroupCut] = []
         self._impairments: list[_Impairment] = []
 
@@ -95,6 +97,7 @@ class Links:
         """End the faults that name any of these machines. Without names, end all faults and the packet loss."""
         if not names:
             self.loss = 0.0
+        self.inbound_loss = {name: share for name, share in self.inbound_loss.items() if names and name not in names}
         self._faults = [fault for fault in self._faults if names and fault.names.isdisjoint(names)]
         self._impairments = [one for one in self._impairments if names and one.names.isdisjoint(names)]
 

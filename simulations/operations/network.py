@@ -70,6 +70,9 @@ class Network:
         if path is not None and path.loss and self._rng.random() < path.loss:
             return None
         target = self._find(address) if source.is_up and address.startswith(SUBNET) else None
+        inbound_loss = self.links.inbound_loss.get(target.name) if target and target is not source else None
+        if inbound_loss and self._rng.random() < inbound_loss:
+            return None
         return target if target and self.links.passes(source.name, target.name, transport) else None
 
     def _find(self, address: str) -> Interface | None:

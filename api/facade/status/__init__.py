@@ -10,6 +10,7 @@ its own member list and catalog. Causes are examined before their symptoms, so t
     waves              whom to ask first in a large cluster
     outages            noticing members that keep going down
     reachability       dead datacenters, failed, flapping and unreachable members, and faulty paths
+    packet_loss        the notes that say where probes are being lost
     differences        settings and clocks that should agree
     datacenters        the note that lists them
     tally, services    counting and judging the instances of each service

@@ -11,7 +11,7 @@ from shoal.api.facade.members import Members
 from shoal.api.facade.metrics import HandlerStats
 from shoal.api.facade.status.certificates import ca_fingerprint
 from shoal.api.facade.status.finding import Kind, describe_duration, list_names
-from shoal.api.facade.status.report import PATHS_MAX, PROBLEMS_MAX, TEXT_LENGTH_MAX, Problem, Report
+from shoal.api.facade.status.report import PATHS_MAX, PROBLEMS_MAX, TEXT_LENGTH_MAX, Problem, Report, short_id
 from shoal.api.facade.status.wrong_key import drop_remedy
 from shoal.api.facade.tokens import Tokens
 from shoal.node.cluster.license import WARN_BEFORE_S as LICENSE_NOTICE_S
@@ -92,6 +92,8 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
         _expiries(facade, now),
     )
     serves_http = bool(node.engine.local.record.capabilities & EXPORTS_CATALOG)
+    outcomes = node.engine.pinger.probe_log.outcomes(node.driver.now)
+    probes = [(short_id(format_ulid(probe.subject)), probe) for probe in outcomes]
     return Report(
         time=now,
         profile=settings.profile,
@@ -106,6 +108,8 @@ def check_self(node: Node, facade: Subjects, paths: PathCheck) -> Report:
         output_delay_s=node.engine.fact_pacer.output_delay_s(node.driver.now),
         has_acl=node.config.acl if serves_http else None,
         ca_fingerprint="" if node.authority is None else ca_fingerprint(node.authority.certificate),
+        delivered_probes=tuple(peer for peer, probe in probes if not probe.is_lost),
+        lost_probes=tuple((peer, probe.age_intervals) for peer, probe in probes if probe.is_lost),
     )
 
 
