@@ -34,8 +34,17 @@ SUFFIX_SIZE = 3
 
 def configure_temporary(config: Config, directory: Path) -> Config:
     """Return an ephemeral configuration with its data in a temporary directory, and a unique suffix on its name."""
-    name = f"{config.name[: NAME_LENGTH_MAX - 2 * SUFFIX_SIZE - 1]}-{token_hex(SUFFIX_SIZE)}"
+    name = _name_prefix(config.name) + token_hex(SUFFIX_SIZE)
     return config.replace(data_dir=directory / "node", name=name, ephemeral=True)
+
+
+def is_temporary_copy(config: Config, name: str) -> bool:
+    """Return whether `configure_temporary` could have made a configuration from one with this name."""
+    return config.ephemeral and config.name[: -2 * SUFFIX_SIZE] == _name_prefix(name)
+
+
+def _name_prefix(name: str) -> str:
+    return f"{name[: NAME_LENGTH_MAX - 2 * SUFFIX_SIZE - 1]}-"
 
 
 class EngineThread(Bridge):

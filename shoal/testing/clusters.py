@@ -14,6 +14,7 @@ from typing import Generic, TypeVar, Unpack
 import trio
 
 from shoal import aio, blocking
+from shoal.embedding.engine_thread import is_temporary_copy
 from shoal.embedding.member import Member
 from shoal.embedding.temporary import temporary_directory
 from shoal.embedding.trio_node import Node, open_node
@@ -112,14 +113,28 @@ class _BaseNodes(Generic[N]):
 
     def _name_of(self, node: AnyNode) -> str:
         if isinstance(node, str):
-            return node
-        if isinstance(node, Member | Config):
+            return self._running_name(node)
+        if isinstance(node, Config):
+            return self._running_name(node.name)
+        if isinstance(node, Member):
             return node.name
         if isinstance(node, blocking.Cluster | aio.Cluster | Node):
             with suppress(NodeEnded):
                 return node.local.name  # that of a temporary node has a suffix
             return node.config.name
         raise invalid("a node", "a node, its Config, its Member or its name", node)
+
+    def _running_name(self, name: str) -> str:
+        """Return the name under which a configured node runs. That of a temporary node has a suffix."""
+        ports = self._live_ports()
+        if name in ports or name in self._nodes:
+            return name
+        copies = sorted(
+            one for one, port in ports.items() if one not in self._configs and is_temporary_copy(port.node.config, name)
+        )
+        if len(copies) > 1:
+            raise InvalidRequest(f"several temporary nodes run as {name}: pass one of {copies}, or the node itself")
+        return copies[0] if copies else name
 
     def _is_programs(self, node: AnyNode) -> bool:
         """Return whether a node was started by the program under test, and not by `add`."""

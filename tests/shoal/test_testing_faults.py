@@ -56,6 +56,35 @@ def test_programs_node_can_crash(is_temporary):
             mine.set_tags({"a": "b"})
 
 
+def test_temporary_node_is_found_by_its_configuration():
+    with testing.cluster(1, lha_suspicion=False) as nodes:
+        config = nodes.config(name="worker")
+        with blocking.Cluster(config, is_temporary=True) as mine:
+            name = mine.local.name
+            nodes.partition(config)
+            assert live(mine) == [name]
+            nodes.heal()
+            nodes.crash(config)
+            assert [member.name for member in nodes[0].members("failed")] == [name]
+
+
+def test_configuration_of_several_temporary_nodes_is_ambiguous():
+    with testing.cluster(2) as nodes:
+        config = nodes.config(name="worker")
+        with (
+            blocking.Cluster(config, is_temporary=True) as first,
+            blocking.Cluster(config, is_temporary=True) as second,
+        ):
+            for fault in (nodes.crash, nodes.partition):
+                with pytest.raises(shoal.InvalidRequest, match=f"several.*{second.local.name}"):
+                    fault(config)
+            nodes.crash(first)
+            with pytest.raises(shoal.InvalidRequest, match="live node"):
+                nodes.crash(first)
+            nodes.crash("worker")
+            assert live(nodes[0]) == ["n1", "n2"]
+
+
 async def test_crash_waits_for_the_programs_node_to_join(nursery):
     async def program(config, task_status):
         with suppress(shoal.NodeEnded):
