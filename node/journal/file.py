@@ -7,6 +7,7 @@ reading on a full disk.
 
 import logging
 import os
+import shutil
 import sqlite3
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -24,7 +25,7 @@ from shoal.node.journal.tables import PAGE_SIZE, SERIAL_BITS, VERSION, Tables
 from shoal.node.process import inherited
 from shoal.node.process.crash import describe_crash
 from shoal.node.runtime.host import run_in_thread, wall_time
-from shoal.node.storage.error import StoreError, store_errors
+from shoal.node.storage.error import FREE_SIZE_MIN, StoreError, store_errors
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, disconnect, remove_database
 
 T = TypeVar("T")
@@ -76,14 +77,20 @@ class JournalFile:
         with self._lock:
             return self._is_in_place() and self.spool.save(queue, stopped_at)
 
-    async def touch(self) -> None:
-        """Set the modification time, from which the next run learns when this one crashed. It needs no free space."""
-        with suppress(OSError):
-            await run_in_thread(self._touch, limiter=self._limiter)
+    async def touch(self) -> bool:
+        """Set the modification time, from which the next run learns when this one crashed. It needs no free space.
 
-    def _touch(self) -> None:
+        Returns:
+            Whether the disk is nearly full.
+        """
+        with suppress(OSError):
+            return await run_in_thread(self._touch, limiter=self._limiter)
+        return False
+
+    def _touch(self) -> bool:
         if self._is_in_place():
             os.utime(self.path)
+        return shutil.disk_usage(self.path.parent).free < FREE_SIZE_MIN
 
     def _transact(self, work: Callable[[Tables], T]) -> T:
         with self._lock, store_errors(self.path):
