@@ -211,6 +211,16 @@ class PeerTable:
         return self._loss.cut_off_at is not None
 
     @property
+    def has_suspects(self) -> bool:
+        """Whether a peer is going silent for no known reason."""
+        return bool(self._suspects)
+
+    @property
+    def seen_alive_count(self) -> int:
+        """The number of peers that are present, or that this run has seen going silent in the current loss."""
+        return len(self._loss.seen_alive) + self.count(*PRESENT)
+
+    @property
     def doubts_own_loss(self) -> bool:
         """Whether a large loss that this node has found for itself is in doubt."""
         return self.doubts_loss and not self._loss.is_inherited
@@ -422,7 +432,7 @@ class PeerTable:
 
     @property
     def _may_be_isolated(self) -> bool:
-        return len(self._loss.seen_alive) + self.count(*PRESENT) >= LARGE_LOSS_MIN
+        return self.seen_alive_count >= LARGE_LOSS_MIN
 
     def share_doubt(self, now: float, failed: list[MemberId]) -> None:
         """Doubt the failures that this node has learned from a peer that doubts a large loss."""

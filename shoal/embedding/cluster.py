@@ -64,7 +64,7 @@ class BaseCluster:
 
     @property
     def is_isolated(self) -> bool:
-        """True if this node has lost all of two or more peers to silence, and is probably cut off from them.
+        """True if none of two or more peers has responded for three probe intervals, so this node may be cut off.
 
         On a `Cluster`, this never blocks, and raises `NodeEnded` as `members` does.
         """

@@ -258,7 +258,7 @@ def test_first_process_of_a_container_leaves_and_exits(scene):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-@pytest.mark.parametrize("mark", ["def my_shards", "shoal.open_node(config)"])
+@pytest.mark.parametrize("mark", ["def is_mine", "shoal.open_node(config)"])
 def test_long_running_examples_of_the_guide_leave(scene, mark, number):
     (program,) = (block for block in BLOCKS if mark in block)
     token = scene.seed.ask(lambda node: node.join_tokens.create())[0]
