@@ -40,7 +40,7 @@ def test_chmod_repairs_the_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
     file = Path(name)
     file.touch()
     file.chmod(0o644)
-    paste(explain_exposure(file, file.stat()).partition(": run ")[2], tmp_path)
+    paste(explain_exposure(file, file.stat()).split("`")[1], tmp_path)
     assert not explain_exposure(file, file.stat())
 
 

@@ -40,9 +40,10 @@ def explain_exposure(path: Path, status: os.stat_result) -> str:
         )
     shown = quote_path(path)
     if status.st_uid == os.geteuid() or os.geteuid() == ROOT:
-        return f"{path} is accessible to other users: run chmod 600 {shown}"
+        return f"{path} is accessible to other users: run `chmod 600 {shown}`"
     way_out = " (or pass it with LoadCredential= in the unit)" if os.environ.get("INVOCATION_ID") else ""
-    return f"{path} is accessible to other users: run chown {owner_for(path)} {shown} and chmod 600 {shown}{way_out}"
+    remedy = f"chown {owner_for(path)} {shown} && chmod 600 {shown}"
+    return f"{path} is accessible to other users: run `{remedy}`{way_out}"
 
 
 def explain_owner(path: Path, status: os.stat_result) -> str:
@@ -50,7 +51,7 @@ def explain_owner(path: Path, status: os.stat_result) -> str:
     if status.st_uid in (os.geteuid(), ROOT):
         return ""
     remedy = f"chown {owner_for(path)} {quote_path(path)}"
-    return f"{path} belongs to user {_user_name(status.st_uid)}, who can change it: run {remedy}"
+    return f"{path} belongs to user {_user_name(status.st_uid)}, who can change it: run `{remedy}`"
 
 
 def explain_unreadable(path: Path, error: OSError) -> str:

@@ -62,7 +62,7 @@ def prepare_directory(given: Path) -> Path:
         message = describe_os_error(error, given, "created")
         remedy = "use a different --data-dir"
         if isinstance(error, PermissionError) and os.path.isdir(given):  # noqa: PTH112
-            remedy += f", or run chown {owner_for(given)} {quote_path(given)}"
+            remedy += f", or run `chown {owner_for(given)} {quote_path(given)}`"
         raise StoreError(f"the data directory {message}; {remedy}") from None
 
 
@@ -77,9 +77,9 @@ def check_volume(given: Path, status: os.stat_result) -> None:
     problem = f"any user can replace files in {given}"
     shown = quote_path(given)
     if _has_own_state(given):  # moving to the inner directory would start a new member
-        raise StoreError(f"{problem}: run chmod {'700' if status.st_uid == os.geteuid() else 'o-w'} {shown}")
+        raise StoreError(f"{problem}: run `chmod {'700' if status.st_uid == os.geteuid() else 'o-w'} {shown}`")
     if status.st_uid != ROOT:
-        raise StoreError(f"{problem}: run chmod 700 {shown}, or use --data-dir {quote_path(given / INNER_NAME)}")
+        raise StoreError(f"{problem}: run `chmod 700 {shown}`, or use `--data-dir {quote_path(given / INNER_NAME)}`")
 
 
 def _prepare_inner(inner: Path) -> Path:
@@ -138,7 +138,7 @@ class DirectoryLock:
         except PermissionError:  # as after a first start by root
             remedy = f"chown -R {owner_for(directory)} {quote_path(directory)}"
             raise StoreError(
-                f"{path} is not writable by this user: use a different --data-dir, or run {remedy}"
+                f"{path} is not writable by this user: use a different --data-dir, or run `{remedy}`"
             ) from None
         except OSError as error:
             raise StoreError(describe_os_error(error, path, "written")) from None

@@ -24,6 +24,7 @@ from shoal.node.config.flags import UnlistedSettingsCommand, config_flags
 from shoal.node.config.inherited import SHARED, inherit_settings
 from shoal.node.config.load import Loaded, Source, load
 from shoal.node.config.schema import show_value
+from shoal.node.process.shell import escape_message
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
@@ -125,7 +126,7 @@ def import_config(files: tuple[Path, ...]) -> None:
     if not (sys.stdout.isatty() and sys.stderr.isatty()):  # a terminal already shows the notes as comments
         warnings += translation.notes
     for warning in warnings:
-        print_text(f"shoal: warning: {escape(warning)}", err=True)
+        print_text(f"shoal: warning: {escape_message(warning)}", err=True)
 
 
 def _find_obstacle(translation: "Translation") -> str:
@@ -156,7 +157,7 @@ def _find_data_dir(loaded: Loaded) -> Path:
             return directory
         if (os.path.isdir(directory) or os.path.islink(directory)) and not os.access(directory, os.X_OK):  # noqa: PTH112, PTH114
             warning = f"cannot read {directory}, so any settings from a join token are missing: run this as root"
-            print_text(f"shoal: warning: {escape(warning)}", err=True)
+            print_text(f"shoal: warning: {escape_message(warning)}", err=True)
     return configured
 
 
@@ -208,7 +209,7 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
         warnings += find_missing_programs(loaded.config)
         warnings += find_unusable_files(loaded.config.join)
     for warning in warnings:
-        print_text(f"shoal: warning: {escape(warning)}", err=True)
+        print_text(f"shoal: warning: {escape_message(warning)}", err=True)
     return loaded
 
 

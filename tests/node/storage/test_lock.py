@@ -112,7 +112,7 @@ def test_directory_that_any_user_can_empty_is_rejected_with_working_remedies(
 ) -> None:
     monkeypatch.setattr("shoal.node.storage.lock.ROOT", os.geteuid() + 1)
     tmp_path.chmod(0o777)
-    with pytest.raises(StoreError, match=f"chmod 700 {tmp_path}, or use --data-dir {tmp_path / INNER_NAME}"):
+    with pytest.raises(StoreError, match=f"chmod 700 {tmp_path}`, or use `--data-dir {tmp_path / INNER_NAME}"):
         prepare_directory(tmp_path)
     assert prepare_directory(tmp_path / INNER_NAME) == tmp_path / INNER_NAME
 
@@ -122,5 +122,5 @@ def test_directory_owned_by_another_user_suggests_chown(tmp_path: Path, monkeypa
         raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), str(path))
 
     monkeypatch.setattr(os, "open", refuse)
-    with pytest.raises(StoreError, match=rf"lock is not writable by this user: .* run chown -R \w+ {tmp_path}$"):
+    with pytest.raises(StoreError, match=rf"lock is not writable by this user: .* run `chown -R \w+ {tmp_path}`$"):
         DirectoryLock.acquire(tmp_path)

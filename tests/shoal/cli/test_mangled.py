@@ -176,7 +176,7 @@ def test_agent_rejects_an_exposed_secret_and_suggests_a_working_fix(
     start: Run, files: Path, tmp_path: Path, setting: str
 ) -> None:
     (files / setting).chmod(0o644)
-    assert f"is accessible to other users: run chmod 600 {files / setting}" in check_sentence(
+    assert f"is accessible to other users: run `chmod 600 {files / setting}`" in check_sentence(
         start(), 1 if "key-f" in setting else 2
     )
     assert not (tmp_path / "data").exists()
