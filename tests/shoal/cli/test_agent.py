@@ -1,5 +1,6 @@
 """`shoal agent`: the settings that the node gets, and the exit code."""
 
+import importlib
 import os
 import subprocess
 import sys
@@ -29,6 +30,7 @@ def configs(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
         seen.extend((config, reload()))
         return 3
 
+    importlib.import_module("shoal.agent.failure")  # the command needs it, and cannot import it from the fake
     fake = types.ModuleType("shoal.agent")
     fake.run_agent = run_agent  # type: ignore[attr-defined]
     monkeypatch.setitem(sys.modules, "shoal.agent", fake)
