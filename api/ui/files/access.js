@@ -77,7 +77,7 @@ export class AccessView {
     const rows = [];
     for (const one of await readRevoked()) {
       // The node searches its journal for one request at a time. Without the journal, a row has only the ID.
-      const [last] = rows.length < LOOKUPS_MAX ? await this.#former.entries(one.id, one.version).catch(() => []) : [];
+      const [last] = rows.length < LOOKUPS_MAX ? await this.#former.entries(one).catch(() => []) : [];
       rows.push(make(
         "tr", {}, make("th", { scope: "row" }, make("a", { href: link("security", "", { member: one.id }) }, last?.name ?? "unknown")),
         make("td", {}, one.id), make("td", {}, localizeTimes(one.at)), make("td", {}, this.#issuerName(one.issuer)),

@@ -1,6 +1,7 @@
 // The health of nodes and services. It is polled, because a change to a check's output is not an event.
 
 import { read } from "./api.js";
+import { Cache } from "./cache.js";
 import { ExternalNodes } from "./external.js";
 import { readVerdicts } from "./verdicts.js";
 
@@ -9,6 +10,8 @@ const POLL_MS = 2000;
 const BACKOFF_FACTOR = 10;
 /** The spellings of a service's name whose instances are fetched. Each takes a request. */
 const SPELLINGS_MAX = 8;
+/** The cached responses: the service list, one service's instances and one node. */
+const SLOTS = 3;
 
 export class Catalog extends EventTarget {
   /** The nodes with failing checks or in maintenance, by ID. */
@@ -20,7 +23,7 @@ export class Catalog extends EventTarget {
   #index = 0;
   #polls = 0;
   #latestRequest = null;
-  #responses = new Map();
+  #responses = new Cache(SLOTS);
   #timer = 0;
 
   constructor(cluster) {
@@ -89,15 +92,7 @@ export class Catalog extends EventTarget {
     return this.#cached("node", [this.#polls, id], () => read(`/v1/cluster/nodes/${encodeURIComponent(id)}`));
   }
 
-  /** Call `load` once per version, however often a view is redrawn. Failures are not cached. */
   #cached(slot, version, load) {
-    if (this.#cluster.isStale) return Promise.reject(this.#cluster.error);
-    const key = JSON.stringify(version);
-    if (this.#responses.get(slot)?.key !== key) {
-      const response = load();
-      response.catch(() => this.#responses.delete(slot));
-      this.#responses.set(slot, { key, response });
-    }
-    return this.#responses.get(slot).response;
+    return this.#cluster.isStale ? Promise.reject(this.#cluster.error) : this.#responses.get(slot, version, load);
   }
 }

@@ -1,6 +1,7 @@
 // The dashboard's model of the cluster: the member list, kept up to date by the event stream.
 
 import { follow, read } from "./api.js";
+import { Cache } from "./cache.js";
 import { readTime } from "./time.js";
 import { nextTurn, Turn } from "./turns.js";
 
@@ -42,8 +43,7 @@ export class Cluster extends EventTarget {
   #listTimer = 0;
   #refreshTimer = 0;
   #turn = null;
-  /** The latest requests for evidence, by member ID, oldest first. */
-  #explanations = new Map();
+  #explanations = new Cache(EXPLANATIONS_MAX);
 
   /** The short form of the cluster ID: its last six characters. */
   get shortId() {
@@ -162,20 +162,12 @@ export class Cluster extends EventTarget {
   /** Fetch the evidence about a member, unless its status is unchanged since the last time. A failure yields `{ error }`. */
   explain(id) {
     const member = this.members.get(id);
-    const version = JSON.stringify([member?.status, member?.incarnation, member?.since]);
-    const cache = this.#explanations;
-    let request = cache.get(id);
-    if (request?.version !== version) {
-      const response = read(`/v1/cluster/explain/${encodeURIComponent(id)}`).catch((error) => {
-        if (error.status !== 404) cache.delete(id);
-        return { error: error.needsToken ? error.explanation : error.message };
-      });
-      request = { version, response };
-    }
-    cache.delete(id);
-    cache.set(id, request);
-    if (cache.size > EXPLANATIONS_MAX) cache.delete(cache.keys().next().value);
-    return request.response;
+    const failure = (error) => ({ error: error.needsToken ? error.explanation : error.message });
+    const load = () => read(`/v1/cluster/explain/${encodeURIComponent(id)}`).catch((error) => {
+      if (error.status !== 404) throw error;
+      return failure(error); // an unknown member is cached like any other
+    });
+    return this.#explanations.get(id, [member?.status, member?.incarnation, member?.since], load).catch(failure);
   }
 
   #refreshAfter(pauseMs) {

@@ -1,6 +1,7 @@
 // Members that are no longer in the member list: what the journal and the revocations say about them.
 
 import { change, read } from "./api.js";
+import { Cache } from "./cache.js";
 
 /** The latest journal entries that are fetched about one member. */
 const ENTRIES_MAX = 20;
@@ -9,8 +10,9 @@ export const LOOKUPS_MAX = 50;
 
 export class FormerMembers {
   #cluster;
-  /** The latest searches of the journal, by name or ID, oldest first. */
-  #searches = new Map();
+  // A search scans the journal. The panel and the list of revoked members can show the same member, at different versions.
+  #panelSearch = new Cache(1);
+  #listSearches = new Cache(LOOKUPS_MAX);
 
   constructor(cluster) {
     this.#cluster = cluster;
@@ -19,23 +21,15 @@ export class FormerMembers {
   /** Return the journal's `entries` about the last member with this name or ID, and its `revocation` if it is revoked. */
   async find(wanted) {
     if (this.#cluster.isStale) throw this.#cluster.error;
-    const [entries, revocations] = await Promise.all([this.entries(wanted, this.#cluster.about.index), readRevoked()]);
+    const search = this.#panelSearch.get(wanted, this.#cluster.about.index, () => searchJournal(wanted));
+    const [entries, revocations] = await Promise.all([search, readRevoked()]);
     const id = entries[0]?.id ?? wanted.toUpperCase();
     return { entries, revocation: revocations.find((one) => one.id === id) };
   }
 
-  /** Return the entries about a member, newest first. A search scans the journal, so it is made once per `version`. */
-  entries(wanted, version) {
-    const cache = this.#searches;
-    let search = cache.get(wanted);
-    if (search?.version !== version) {
-      search = { version, response: searchJournal(wanted) };
-      search.response.catch(() => cache.delete(wanted));
-    }
-    cache.delete(wanted);
-    cache.set(wanted, search);
-    if (cache.size > LOOKUPS_MAX + 1) cache.delete(cache.keys().next().value); // one more for the panel
-    return search.response;
+  /** Return the entries about the member that a revocation names, newest first. */
+  entries({ id, version }) {
+    return this.#listSearches.get(id, version, () => searchJournal(id));
   }
 }
 
