@@ -13,7 +13,7 @@ const REREAD_MS = 60000;
 const EARLIER_S = 86400;
 const EARLIER_MAX = 200;
 
-const NO_CATALOG = { nodes: [], verdicts: [], expectedSince: new Map(), earlier: [], catalogError: null };
+const NO_CATALOG = { nodes: [], verdicts: [], expectations: new Map(), earlier: [], catalogError: null };
 
 export class Journal {
   members = new Feed("member", "agent");
@@ -26,8 +26,8 @@ export class Journal {
   verdicts = [];
   /** The node's setting `dns_only_passing`. */
   isOnlyPassing = false;
-  /** When the expectation for each service was set, by its name in lowercase. */
-  expectedSince = new Map();
+  /** By service name in lowercase: `since` when it is expected, and in which `datacenters`, or none for anywhere. */
+  expectations = new Map();
   /** The latest entries about instances from before the time range, oldest first. */
   earlier = [];
   /** Why the catalog could not be read, or null. Without it, the journal does not tell the state of any service. */
@@ -61,10 +61,10 @@ async function readCatalog(since) {
     ["nodes?detail=true", "services", `journal?${query}`].map((path) => read(`/v1/cluster/${path}`)),
   );
   // A node with a partial view does not confirm that there are none.
-  const { expectations } = await read("/v1/cluster/expectations").catch(() => ({ expectations: [] }));
-  const expectedSince = new Map(expectations.map((one) => [one.service, readTime(one.changed_at)]));
+  const listed = await read("/v1/cluster/expectations").catch(() => ({ expectations: [] }));
+  const expectations = new Map(listed.expectations.map((one) => [one.service, { since: readTime(one.changed_at), datacenters: one.datacenters }]));
   const earlier = entries.map(withTimes).reverse();
-  return { nodes, verdicts: readVerdicts(services), isOnlyPassing: services.dns_only_passing, expectedSince, earlier, catalogError: null };
+  return { nodes, verdicts: readVerdicts(services), isOnlyPassing: services.dns_only_passing, expectations, earlier, catalogError: null };
 }
 
 const moment = (unixSeconds) => new Date(Math.max(0, unixSeconds) * 1000).toISOString();

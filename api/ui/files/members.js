@@ -61,12 +61,13 @@ function tagText(member, hasDatacenterColumn = false) {
 function fits(member, word) {
   const [, key, not, value] = word.match(/^([^=]+?)(!?)=(.*)$/s) ?? [];
   if (key === undefined) return hasWord([member.name, member.address, member.status, tagText(member)], word);
-  return hasValue(member, key, value) === !not;
+  // A member that has left has no checks, so a search for unhealthy members must not list it either.
+  if (STATES.get(key)?.includes(value)) return member[key] !== null && (member[key] === value) === !not;
+  return hasTag(member, key, value) === !not;
 }
 
 /** Compare exactly, as `shoal members --tag` does. Only a datacenter ignores case, as with `--datacenter`. */
-function hasValue(member, key, value) {
-  if (STATES.get(key)?.includes(value)) return member[key] === value;
+function hasTag(member, key, value) {
   if (key === "dc") return datacenterOf(member) === value.toLowerCase();
   return { region: member.region, ...member.tags }[key] === value;
 }

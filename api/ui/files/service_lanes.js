@@ -134,13 +134,13 @@ class ServiceLanes extends Lanes {
    * Give the node's verdicts the last word. `services` are the result of the replay.
    * A verdict that the replay does not reach is drawn from the time it was read, unless the node knows its start.
    */
-  conclude(services, { expectedSince, readAt }) {
+  conclude(services, { expectations, readAt }) {
     for (const [key, verdict] of this.#verdicts) {
       const lane = this.laneOf({ ...verdict, key });
       const state = verdict.state === NOT_COUNTED ? undefined : verdict.state;
       if (verdict.lostAt) lane.loss = verdict;
       if (lane.open?.status === state) continue;
-      const from = verdict.lostAt ?? this.#missingSince(verdict, services, expectedSince.get(verdict.id)) ?? readAt;
+      const from = verdict.lostAt ?? this.#missingSince(verdict, services, expectations.get(verdict.id)) ?? readAt;
       this.setStatus(lane, state, Math.max(from, this.#lastChange(lane)), summaryText(verdict.summary));
     }
     for (const service of services.filter(({ key, isLost }) => isLost && !this.#verdicts.has(key))) {
@@ -149,11 +149,14 @@ class ServiceLanes extends Lanes {
     }
   }
 
-  /** Return since when a service has been expected without having an instance anywhere, or null if that is not its state. */
-  #missingSince({ id, state }, services, expectedSince) {
-    const namesakes = services.filter(({ name }) => name.toLowerCase() === id);
-    if (!expectedSince || state !== "down" || namesakes.some((service) => service.state)) return null;
-    const from = Math.max(expectedSince, ...namesakes.map((service) => this.#lastChange(this.laneOf(service))));
+  /** Return since when a service has had no instance where it is expected, or null if that is not its state. */
+  #missingSince({ id, state, datacenter }, services, expectation) {
+    if (!expectation || state !== "down") return null;
+    // An instance whose datacenter is not recorded may have been in this one.
+    const isElsewhere = (service) => expectation.datacenters.includes(datacenter) && ![datacenter, null].includes(service.datacenter);
+    const namesakes = services.filter((service) => service.name.toLowerCase() === id && !isElsewhere(service));
+    if (namesakes.some((service) => service.state)) return null;
+    const from = Math.max(expectation.since, ...namesakes.map((service) => this.#lastChange(this.laneOf(service))));
     // Its last instance may have gone at any time before the range, because those entries are not loaded.
     return from < this.#range.since ? this.#range.wholeSince : from;
   }

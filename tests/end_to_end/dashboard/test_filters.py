@@ -1,7 +1,9 @@
 """The dashboard finds what the command line finds, and keeps awkward names and output readable."""
 
 import json
+import time
 from collections.abc import Iterator
+from datetime import datetime
 
 import pytest
 
@@ -77,12 +79,16 @@ def test_states_datacenters_and_words(page: Page, cluster: Cluster) -> None:
     expect_found(page, "GRPC alive", {"n2"})
     expect_found(page, '"team a"', {"n2"})
     expect_found(page, "health=passing dc=east", {"n3"})
+    expect_found(page, "health!=critical dc=east", {"n3"})
+    expect_found(page, "owner=“Team A”", {"n2"})
 
 
 def test_members_without_an_rtt_come_last_in_both_directions(page: Page, cluster: Cluster) -> None:
     cells = "[...document.querySelectorAll('tr[data-id] td:nth-child(5)')].map((cell) => cell.textContent)"
     for sort in ("rtt", "-rtt"):
         page.open(f"{cluster.seed.url}/ui/#members?sort={sort}")
+        order = "descending" if sort == "-rtt" else "ascending"
+        expect(page, f"th[aria-sort={order}]", ["RTT"])
         page.wait(f"{cells}.filter((text) => text.endsWith('ms')).length >= 2")
         shown = page.evaluate(cells)
         times = [float(text.removesuffix(" ms")) for text in shown if text != "-"]
@@ -95,6 +101,18 @@ def test_spellings_in_two_datacenters_are_listed_once(page: Page, cluster: Clust
     register(cluster.agent("n3"), "Cache", 6379)
     page.open(f"{cluster.seed.url}/ui/#services/cache")
     expect(page, ".instance h3", ["cache-n1", "Cache-n3"])
+
+
+def test_service_is_down_where_it_is_expected_although_it_runs_elsewhere(page: Page, cluster: Cluster) -> None:
+    register(cluster.agent("n3"), "ledger", 80)
+    assert cluster.seed.shoal("expect", "ledger").returncode == 0
+    (expectation,) = cluster.seed.client().expectations()["expectations"]
+    time.sleep(1.1)  # the timeline shows whole seconds, and the present must be a later one
+    page.open(f"{cluster.seed.url}/ui/#timeline?range=1h&q=ledger")
+    expect(page, ".lane > a", ["ledger in dc1", "ledger in east"])
+    since = f"{datetime.fromisoformat(expectation['changed_at']).astimezone():%Y-%m-%d %H:%M:%S}"
+    assert f"in dc1: down from {since}\n" in page.evaluate("document.querySelector('.lane rect.down').textContent")
+    assert cluster.seed.shoal("expect", "ledger", "--clear").returncode == 0
 
 
 @pytest.mark.parametrize("fragment", ["services/log", "members/n1"])
