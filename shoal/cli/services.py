@@ -21,7 +21,7 @@ from shoal.client.error import RefusedError, UnreachableError
 from shoal.client.event_feed import RETRY_PAUSE_MAX_S
 from shoal.protocol.address import format_host_port
 from shoal.protocol.bounded import back_off
-from shoal.protocol.escape import escape
+from shoal.protocol.escape import escape, truncate
 
 WAIT_S = 30
 """The duration of each blocking query."""
@@ -285,7 +285,7 @@ def _worst_output(item: InstanceAnswer) -> str:
 
 
 def _shorten(text: str) -> str:
-    return f"{text[:OUTPUT_LENGTH_MAX]}..." if len(text) > OUTPUT_LENGTH_MAX else text
+    return truncate(text, OUTPUT_LENGTH_MAX)
 
 
 def _watch(fetch: Fetch, *, as_json: bool) -> None:
