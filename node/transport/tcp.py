@@ -87,8 +87,8 @@ class StreamServer:
         """Returns the secrets of this node's join tokens, by key ID."""
         self._redeem = redeem
         """Returns the frame for a peer that has authenticated with one of them."""
-        self.on_accepted: Callable[[str, str], None] | None = None
-        """Receives the local and the remote IP address of each incoming stream that a member has authenticated."""
+        self.on_accepted: Callable[[str, str, str], None] | None = None
+        """Receives the local, the remote and the advertised IP address of each incoming stream from a member."""
         self.refusals = ContactRefusals()
         self.key_mismatches = KeyMismatches()
         self.address_conflict = AddressConflict(driver)
@@ -266,8 +266,8 @@ class StreamServer:
             if (holder := connection.token_holder) is not None:
                 await connection.hand_over(await self._redeem(holder))
                 raise ConnectionEnded("the peer presented a join token")
-            if dialled is None:
-                self._report_accepted(stream)
+            if dialled is None and connection.peer is not None:
+                self._report_accepted(stream, connection.peer)
             if connection.is_watch:
                 self._slots.close(number)
                 connection.scope.deadline = math.inf
@@ -287,14 +287,14 @@ class StreamServer:
             # The log limits identical messages, so this one omits the port, which differs for each connection.
             _log.warning("rejected a connection from %s: no cluster key in common, and no valid join token", host)
 
-    def _report_accepted(self, stream: trio.SocketStream) -> None:
+    def _report_accepted(self, stream: trio.SocketStream, peer: PeerHello) -> None:
         if self.on_accepted is None:
             return
         try:
             local, remote = stream.socket.getsockname()[0], stream.socket.getpeername()[0]
         except OSError:  # the peer has reset the connection
             return
-        self.on_accepted(canonical_host(local), canonical_host(remote))
+        self.on_accepted(canonical_host(local), canonical_host(remote), peer.address.host)
 
     async def _open(self, connection: StreamConnection, dialled: Dial | None) -> None:
         """Perform the handshake. Even one that fails may reveal an address conflict."""

@@ -197,6 +197,25 @@ def test_lone_host_that_started_before_its_ipv4_lease_takes_it_at_a_restart(host
     assert own_host(agent) == private(1)
 
 
+@pytest.mark.parametrize("is_seed", [False, True])
+def test_host_that_started_before_its_lease_takes_ipv4_in_an_ipv4_cluster(hosts, without_bind, is_seed):
+    """The private network lets n2 join before its lease, so the members have time to reach it over IPv6."""
+    hosts.add_ipv6()
+    hosts.configure(2, f"addr del {public(2)}/24 dev pub0")
+    if is_seed:
+        hosts.agent(2).start()
+        hosts.agent(1).start(join=[f"[{public(2, 6)}]:{PORT}"])
+    else:
+        hosts.agent(1).start()
+        hosts.agent(2).start(join=[SEED, f"[{public(1, 6)}]:{PORT}"])
+    wait_until("n2 uses IPv6", lambda: hosts.are_at(public(1), public(2, 6)), SETTLE_S)
+    time.sleep(PROOF_S)
+    hosts.configure(2, f"addr add {public(2)}/24 dev pub0", f"route add default via {public(254)}")
+    wait_until("n2 uses its lease", lambda: hosts.are_at(*PUBLIC[:2]), SETTLE_S)
+    assert len(hosts.moves()) == 1
+    assert not hosts.verdicts()
+
+
 def test_upgrade_and_rollback_keep_the_address(hosts, tmp_path):
     """The members stay on the default route's network, so only the stored list leads n3 to its address."""
     source = export(commit_of(previous_release()), tmp_path)
