@@ -91,11 +91,11 @@ async def test_deleting_an_override_returns_to_the_configured_value(tmp_path):
         assert tags == {"role": "web", "same": "1"}
     async with start(tmp_path, **configured) as node:
         assert node.tags() == tags
-        assert await node.set_tags(deleted=["role"], restore_configured=True) == {"same": "1"}
+        assert await Facade(node).cluster.set_tags({}, ["role"], restore_configured=True) == {"same": "1"}
 
 
 async def test_deleting_an_override_returns_to_a_prepared_value(tmp_path):
     async with start(tmp_path, role="web") as node:
         node.prepare_tags({"role": "api"})()
         await node.set_tags({"role": "db"})
-        assert await node.set_tags(deleted=["role"], restore_configured=True) == {"role": "api"}
+        assert await Facade(node).cluster.set_tags({}, ["role"], restore_configured=True) == {"role": "api"}
