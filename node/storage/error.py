@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from shoal.protocol.escape import fit
+
 TEXT_LENGTH_MAX = 200
 """How much of SQLite's own message to quote."""
 FREE_SIZE_MIN = 4 << 20
@@ -89,7 +91,7 @@ def describe_damage(found: str, path: Path) -> str:
 
 def _one_line(text: str) -> str:
     """Return a message on one line: SQLite quotes the statements it cannot read, line breaks included."""
-    return " ".join("".join(char if char.isprintable() else " " for char in text).split())[:TEXT_LENGTH_MAX]
+    return fit(" ".join("".join(char if char.isprintable() else " " for char in text).split()), TEXT_LENGTH_MAX)
 
 
 _DAMAGE_MESSAGE = "{path} is damaged ({error}): restore it from a backup, or move it aside and restart with --join"
