@@ -310,3 +310,21 @@ async def test_timers_that_the_first_sync_delays_are_no_sign_of_overload(
     for _ in range(VERY_LATE_COUNT):
         parts.driver.serve_timers()
     assert parts.driver.is_often_late
+
+
+@pytest.mark.parametrize("is_input_first", [True, False])
+async def test_each_stall_counts_once_whether_a_timer_or_an_input_ends_it(
+    mock_clock: MockClock, is_input_first: bool
+) -> None:
+    """A starved process usually finds datagrams waiting, and the engine then postpones the timers that were late."""
+    a, b = NodeHarness("a", 1), NodeHarness("b", 2)
+    a.meet(b)
+    a.engine.context.peers.start(a.driver.now, {}, FirstSync.DONE)
+    for _ in range(VERY_LATE_COUNT):
+        assert not a.driver.is_often_late
+        mock_clock.jump(3)
+        if is_input_first:
+            a.driver.ping(b.identity.id, 0.3)
+        else:
+            a.driver.serve_timers()
+    assert a.driver.is_often_late

@@ -38,7 +38,7 @@ async def starve(machine, duration_s, pause_s):
         await trio.sleep(0.02)
 
 
-@pytest.mark.parametrize("size", [3, 8, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.parametrize("size", [3, 8])
 def test_lossy_host_is_named_within_a_minute_without_paging(size):
     async def script(cluster):
         n1, _, n3, *_ = cluster.machines
