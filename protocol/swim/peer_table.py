@@ -332,7 +332,7 @@ class PeerTable:
             self._loss.doubted_since = now if doubted_since is None else min(now, doubted_since)
 
     def wait_for_load(self, now: float, until: float) -> None:
-        """Keep holding reads, if they are still held, because facts are arriving in bulk."""
+        """Keep holding reads, if they are still held, because facts are arriving in bulk or from an awaited peer."""
         if now < self._wait_until:
             self._wait_until = max(self._wait_until, min(until, self._started_at + LOAD_WAIT_S_MAX))
 

@@ -96,6 +96,7 @@ async def test_nodes_that_restart_together_are_ready_only_once_they_serve_the_ca
         while unready:
             for machine in [one for one in unready if await one.is_ready()]:
                 assert machine.node.completeness.is_readable
+                assert all(machine.node.catalog.shown_ids(f"s{number}") for number in range(INSTANCES))
                 assert (await machine.dig(f"{LAST}.service.consul")).rcode == "NOERROR"
                 unready.remove(machine)
             await trio.sleep(0.1)

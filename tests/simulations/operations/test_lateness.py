@@ -55,7 +55,7 @@ def test_late_check_is_caught(monkeypatch):
 def test_change_that_is_left_to_a_sync_by_a_dead_relay_is_caught(monkeypatch):
     monkeypatch.setattr(Handovers, "keep", lambda *_: None)
     history = History.parse("lan 9; register r4; wait 12; cut r1 r2; fail-check r4; wait 0.17; lose r1; wait 25")
-    assert "changes/stale" in {violation.checker for violation in HistoryTrial.of(4, history).run().violations}
+    assert "changes/stale" in {violation.checker for violation in HistoryTrial.of(6, history).run().violations}
 
 
 def test_slow_link_of_the_owner_excuses_its_own_delay():

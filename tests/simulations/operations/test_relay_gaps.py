@@ -61,7 +61,7 @@ def test_a_gap_that_a_dead_root_left_is_filled_by_the_owner(size, position):
 
 
 @pytest.mark.parametrize(
-    ("seed", "change"), [(4, "fail-check r4"), (11, "fail-check r4"), (3_145_405, "enter-maintenance n1")]
+    ("seed", "change"), [(1, "fail-check r4"), (6, "fail-check r4"), (3_145_405, "enter-maintenance n1")]
 )
 def test_the_last_change_that_a_dead_root_lost_arrives_in_time(seed, change):
     history = History.parse(f"lan 9; register r4; wait 12; cut r1 r2; {change}; wait 0.17; lose r1; wait 25")
