@@ -222,6 +222,8 @@ class ConsulDeregistrationBody(ConsulTenancyBody, total=False):
     """A node that runs no agent, or a service or check of it."""
 
     Node: str
+    ID: str
+    """The node's ID. When the whole node is deregistered, any other value is rejected."""
     Datacenter: str
     ServiceID: str
     CheckID: str
