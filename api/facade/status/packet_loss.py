@@ -92,17 +92,17 @@ class Loss(NamedTuple):
 
     ids: tuple[str, ...]
     """One host, the two ends of a path, or nobody if the probes do not single out a place."""
-    count: Count
+    probes: Count
     rest: Count
     """The probes elsewhere."""
 
     def describe(self, names: Mapping[str, str]) -> str:
         """Return the note, given the members' names by ID."""
         if not self.ids:
-            return f"Packet loss: {self.count} of recent probes were lost. They do not single out one host."
+            return f"Packet loss: {self.probes} of recent probes were lost. They do not single out one host."
         who = list_names(names[id] for id in self.ids)
         place, probes = (f"at {who}", "to or from it") if len(self.ids) == 1 else (f"between {who}", "between them")
-        return f"Packet loss {place}: {self.count} of recent probes {probes} were lost, and {self.rest} of the others."
+        return f"Packet loss {place}: {self.probes} of recent probes {probes} were lost, and {self.rest} of the others."
 
 
 class _Pool:
@@ -169,7 +169,7 @@ def locate_losses(reports: Mapping[str, Report], live_ids: Iterable[str]) -> Ste
     losses = [loss._replace(rest=pool.total) for loss in losses]
     if pool.total.is_lossy(evidence_min):
         losses.append(Loss((), pool.total, Count()))
-    return [loss for loss in losses if loss.count.share < BLOCKED_SHARE]
+    return [loss for loss in losses if loss.probes.share < BLOCKED_SHARE]
 
 
 def _is_faulty(reports: Mapping[str, Report], one: str, other: str) -> bool:
@@ -193,4 +193,4 @@ def is_explained(losses: Iterable[Loss], one: str, other: str, reach: str) -> bo
 
 def is_disrupted(losses: Iterable[Loss], one: str, other: str) -> bool:
     """Return whether so much is lost between two members that a missing response needs no other explanation."""
-    return any(loss.count.share >= DISRUPTIVE_SHARE and {one, other}.issuperset(loss.ids) for loss in losses)
+    return any(loss.probes.share >= DISRUPTIVE_SHARE and {one, other}.issuperset(loss.ids) for loss in losses)
