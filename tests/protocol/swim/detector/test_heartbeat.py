@@ -11,7 +11,7 @@ from shoal.protocol.wire.message import Ack, Heartbeat, Ping
 from shoal.protocol.wire.statement import CAPABILITIES, READS_HEARTBEATS
 from tests.protocol.swim.bench import FIRST, SUBJECT, advance, deliver_message, only, status
 from tests.protocol.swim.detector.effects import CROWD, pings
-from tests.protocol.swim.detector.test_watch import SECOND, THIRD, dials, merge, watching
+from tests.protocol.swim.detector.watch_bench import SECOND, THIRD, dials, merge, watching
 
 CLOSEST, NEXT_CLOSEST = CROWD[-1], CROWD[-2]
 """The predecessors of this node."""

@@ -10,56 +10,22 @@ from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
 from shoal.protocol.swim.detector.corroboration import DIALS_MAX
 from shoal.protocol.swim.detector.watch import BACKOFF_MAX_INTERVALS, WATCHED_COUNT, WATCHERS_MAX
-from shoal.protocol.swim.effects import Dial, Send, StreamClose
+from shoal.protocol.swim.effects import Send, StreamClose
 from shoal.protocol.swim.leave import LEAVE_FANOUT
-from shoal.protocol.swim.settings import Settings
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.ulid import MemberId, compose_ulid
 from shoal.protocol.wire.message import Ack, Nack
 from shoal.protocol.wire.statement import CAN_WATCH, CAPABILITIES
-from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, deliver_message, only, started, status
+from tests.protocol.swim.bench import FIRST, SUBJECT, advance, deliver_message, only, status
 from tests.protocol.swim.detector.effects import CROWD, pings, requests, verdict_at
+from tests.protocol.swim.detector.watch_bench import CLOSED_AT, SECOND, THIRD, dials, merge, quiet, record, watching
 from tests.protocol.wire.sample import Author, author
 
-SECOND, THIRD = CROWD[:2]
-"""The ring is ME, SUBJECT, SECOND, THIRD, and then the rest of CROWD."""
 BY_ID = {who.id: who for who in (SUBJECT, *CROWD)}
-CLOSED_AT = 1.0
-
-
-def record(who, incarnation=FIRST, **fields):
-    return who.record(incarnation, capabilities=CAPABILITIES, **fields)
-
-
-def quiet(me=ME, others=(SUBJECT, *CROWD), **settings):
-    """Return an engine whose probe cycle and periodic sync do not run."""
-    engine = started(me, Settings.lan(sync_interval_s=1e6, **settings), *map(record, others))
-    engine.prober.stop()
-    return engine
-
-
-def merge(engine, now, statement):
-    effects = deliver_claim(engine, now, statement, sender=CROWD[-1])
-    engine.prober.stop()
-    return effects
-
-
-def dials(effects, purpose=Purpose.WATCH):
-    return {dial.to: dial for dial in only(Dial, effects) if dial.purpose is purpose}
 
 
 def closes(effects):
     return [close.stream for close in only(StreamClose, effects)]
-
-
-def watching(**arguments):
-    """Return an engine whose watch connections are open, and their streams by member."""
-    engine = quiet(**arguments)
-    streams = {id: dial.stream for id, dial in dials(advance(engine, 0.5)).items()}
-    for id, stream in streams.items():
-        assert engine.handle_stream_opened(0.5, stream, id) == []
-    advance(engine, CLOSED_AT)
-    return engine, streams
 
 
 def closed(**arguments):
