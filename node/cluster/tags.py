@@ -1,8 +1,9 @@
 """This node's tags. A change made at runtime is stored, and lasts until the configuration changes that tag.
 
 Deleting a tag normally removes it, even if the configuration sets it, as Serf's clients and embedding programs expect.
-An operator who deletes a value that was set at runtime wants to undo that change, so Shoal's own route returns such a
-tag to its configured value instead (`restore_configured`).
+An operator who deletes a value that differs from the configured one wants to undo that change, so Shoal's own route
+returns such a tag to its configured value instead (`restore_configured`). Only the values count, not who set them.
+Otherwise a script that deletes a configured tag and sets it again could not delete it the next time.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -56,10 +57,11 @@ class Tags:
             publish()
 
     def _find_overridden(self, keys: Sequence[str]) -> dict[str, str]:
-        """Return the configured values of those tags that were also given a value at runtime, even the same one."""
+        """Return the configured values of those tags that currently have a different value."""
         configured = self._state.configured_tags if self._prepared is None else self._prepared
-        overrides = self._state.tag_changes
-        return {key: configured[key] for key in keys if key in configured and overrides.get(key) is not None}
+        current = self.current()
+        shared = configured.keys() & current.keys()
+        return {key: configured[key] for key in keys if key in shared and current[key] != configured[key]}
 
     def prepare_reload(self, configured: Mapping[str, str], *, is_reload: bool) -> Callable[[], None]:
         """Validate newly configured tags, and return a function that applies them."""

@@ -136,9 +136,9 @@ def _look_up(response: MembersAnswer, node: str) -> tuple[str, str, str]:
 def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...]) -> None:
     """Show or change the agent's tags. Changes are gossiped to all members and survive a restart.
 
-    A change overrides the configuration until that tag's configured value changes. Deleting a value that you set
-    returns the tag to its configured value, if it has one. Deleting any other configured tag hides it until you set it
-    again.
+    A change overrides the configuration until that tag's configured value changes. If a configured tag has another
+    value, --delete returns it to the configured one. If it has the configured value, --delete hides it until you set it
+    again. So a second --delete hides the tag: in a script that may run twice, --set the configured value instead.
 
     \b
     Examples:

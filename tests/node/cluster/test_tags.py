@@ -88,10 +88,20 @@ async def test_deleting_an_override_returns_to_the_configured_value(tmp_path):
         await store.wait_saved(store.put_tag_changes({"role": "db", "same": "1", "hidden": None, "own": "1"}))
     async with start(tmp_path, **configured) as node:
         tags = await Facade(node).cluster.set_tags({}, [*configured, "own"], restore_configured=True)
-        assert tags == {"role": "web", "same": "1"}
+        assert tags == {"role": "web"}
     async with start(tmp_path, **configured) as node:
         assert node.tags() == tags
-        assert await Facade(node).cluster.set_tags({}, ["role"], restore_configured=True) == {"same": "1"}
+        assert await Facade(node).cluster.set_tags({}, ["role"], restore_configured=True) == {}
+
+
+async def test_configured_tag_can_be_deleted_and_set_again_repeatedly(tmp_path):
+    """A script drains the node in this way. The configured value is no override, whoever set it."""
+    async with start(tmp_path, ready="yes") as node:
+        cluster = Facade(node).cluster
+        for _ in range(2):
+            assert await cluster.set_tags({}, ["ready"], restore_configured=True) == {}
+            for _ in range(2):
+                assert await cluster.set_tags({"ready": "yes"}, [], restore_configured=True) == {"ready": "yes"}
 
 
 async def test_deleting_an_override_returns_to_a_prepared_value(tmp_path):
