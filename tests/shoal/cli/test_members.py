@@ -91,7 +91,7 @@ def test_members_detailed_adds_id_incarnation_and_protocol_versions(agent: FakeA
 
     assert ID_2 in text
     assert "1700000000000" in text
-    assert "2 (up to 3)" in text
+    assert "2(max=3)" in text.split()
 
 
 @pytest.mark.parametrize("flags", [["--status", "gone"], ["--name", "("], ["--tag", "role"], ["extra"]])
