@@ -1,9 +1,12 @@
 """The cluster's health."""
 
 from collections.abc import Mapping, Sequence
-from typing import Literal, TypedDict
+from typing import Final, Literal, TypedDict
 
 from shoal.api.answers.times import Moment
+
+LOSS_NOTE_PREFIX: Final = "Packet loss"
+"""Starts each note about lost packets. The headlines of `shoal status` and of the dashboard mention such a note."""
 
 
 class FindingAnswer(TypedDict):

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import click
 
-from shoal.api.native.answers import StatusAnswer
+from shoal.api.native.answers import LOSS_NOTE_PREFIX, StatusAnswer
 from shoal.cli.output import paint_status, print_json, print_pairs, print_text
 from shoal.cli.root import EXIT_FAILED
 from shoal.cli.session import Session, agent_command
@@ -40,11 +40,13 @@ def _print_status(answer: StatusAnswer) -> None:
     count = len(answer["findings"])
     verdict = answer["verdict"]
     problems = f"{count or 'no'} problem{'' if count == 1 else 's'}"
+    if any(note.startswith(LOSS_NOTE_PREFIX) for note in answer["notes"]):
+        problems = f"{problems} and packet loss" if count else "packet loss and no other problems"
     painted = click.style(escape(verdict), fg=VERDICT_COLORS.get(verdict), bold=True)
     node = escape(answer["node"])
     if answer["not_asked"] and not count:
         incomplete = click.style("incomplete", fg="yellow", bold=True)
-        print_text(f"The check is {incomplete}: {node} found no problems, but had no time to ask every member.")
+        print_text(f"The check is {incomplete}: {node} found {problems}, but had no time to ask every member.")
     else:
         print_text(f"The cluster is {painted}: {node} found {problems}.")
     missing = {

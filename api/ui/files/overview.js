@@ -53,9 +53,11 @@ export class OverviewView {
     const { findings, notes, not_asked: notAsked } = report;
     const hasServices = this.#catalog.isKnown;
     const isPartial = !!this.#cluster.about.partial;
+    const hasLoss = notes.some((note) => note.startsWith("Packet loss"));
+    const withoutFindings = hasLoss ? "Packet loss and no other problems" : "No problems";
     this.#verdict.replaceChildren(statusMark(verdict, HEADLINES[verdict]));
     this.#checked.replaceChildren(
-      `${findings.length ? counted(findings.length, "problem") : "No problems"} found${hasServices ? "" : " among the members"}. `,
+      `${findings.length ? counted(findings.length, "problem") : withoutFindings} found${hasServices ? "" : " among the members"}. `,
       `${report.responded.toLocaleString()} of ${counted(report.asked + notAsked, "live member")} reported to ${report.node} at `,
       make("time", {}, timestamp(readTime(report.time))), ".",
       notAsked ? ` There was no time to ask ${counted(notAsked, "member")}.` : "",

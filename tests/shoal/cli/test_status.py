@@ -5,6 +5,7 @@ import json
 import pytest
 import trio
 
+from shoal.api.facade.status.packet_loss import Count, Loss
 from shoal.protocol.status import Status
 from tests.api.http_client import fetch
 from tests.api.memory_node import MemoryNode
@@ -38,3 +39,18 @@ def test_incomplete_check_exits_with_1(agent, run):
     assert (result.exit_code, "2,300 not asked" in result.stdout) == (1, True)
     assert "The cluster is healthy" not in result.stdout
     assert run("status", "--json").exit_code == 1
+
+
+@pytest.mark.parametrize(
+    ("member_status", "not_asked", "code"), [(Status.LEFT, 0, 0), (Status.LEFT, 5, 1), (Status.FAILED, 0, 1)]
+)
+def test_headline_mentions_packet_loss(agent, run, member_status, not_asked, code):
+    answer = trio.run(status_with, member_status) | {"not_asked": not_asked}
+    note = Loss(("id",), Count(80, 32), Count(40)).describe({"id": "n3"})
+    for notes in ([note], ["Restarting: n3."]):
+        agent.answer("GET /v1/cluster/status", answer | {"notes": notes})
+        result = run("status")
+        headline = " ".join(result.stdout.partition("Members")[0].split())
+        assert result.exit_code == code
+        assert ("packet loss" in headline) == (note in notes)
+        assert ("no problems" in headline) == (note not in notes and not answer["findings"])
