@@ -123,3 +123,6 @@ async def test_starved_host_logs_the_cpu_and_not_the_firewall(cluster, caplog, p
     await trio.sleep(90)
     assert "short of CPU time" in caplog.text
     assert "--advertise" not in caplog.text
+    # The log limits only identical messages, so a figure in one would repeat it at every check.
+    lines = [line.partition(" (repeated")[0] for line in caplog.messages if "short of CPU time" in line]
+    assert len(set(lines)) <= 2, lines
