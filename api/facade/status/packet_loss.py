@@ -75,9 +75,8 @@ class Count(msgspec.Struct):
         return sum(count * log(count / (self.sent * expected)) for count, expected in outcomes if count)
 
     def is_lossy(self, evidence_min: float) -> bool:
-        """Return whether clearly more than the tolerated share is lost, and the loss has not ended."""
-        is_notable = self.share >= NOTICE_SHARE and self.recently_lost > 0
-        return is_notable and self.evidence_against(TOLERATED_SHARE) >= evidence_min
+        """Return whether clearly more than the tolerated share is lost."""
+        return self.share >= NOTICE_SHARE and self.evidence_against(TOLERATED_SHARE) >= evidence_min
 
     def stands_out_from(self, rest: "Count", evidence_min: float) -> bool:
         """Return whether these probes are lossy, and clearly more so than the rest."""
@@ -171,7 +170,8 @@ def locate_losses(reports: Mapping[str, Report], live_ids: Iterable[str]) -> Ste
     losses = [loss._replace(rest=pool.total) for loss in losses]
     if pool.total.is_lossy(evidence_min):
         losses.append(Loss((), pool.total, Count()))
-    return [loss for loss in losses if loss.probes.share < BLOCKED_SHARE]
+    # Loss that has ended is located too, because its probes would otherwise count against everyone.
+    return [loss for loss in losses if loss.probes.recently_lost and loss.probes.share < BLOCKED_SHARE]
 
 
 def _is_faulty(reports: Mapping[str, Report], one: str, other: str) -> bool:

@@ -29,7 +29,11 @@ def places(size, loss_of, seed, outdated=()):
             else:
                 delivered.append(short_id(peer))
         reports[id] = decode_report(replace(HEALTHY, delivered_probes=delivered, lost_probes=lost).encode())
-    steps = locate_losses(reports, ids)
+    return locate(reports)
+
+
+def locate(reports):
+    steps = locate_losses(reports, list(reports))
     try:
         while True:
             next(steps)
@@ -64,3 +68,14 @@ def test_two_lossy_hosts_are_both_named():
 def test_host_that_reports_no_probes_is_named_from_those_of_the_others():
     for seed in range(RUN_COUNT):
         assert places(10, lambda ends: 0.5 * ("n2" in ends), seed, outdated={"n2"}) == [["n2"]], seed
+
+
+@pytest.mark.parametrize("size", [4, 8])
+def test_loss_that_has_ended_at_one_host_is_not_attributed_to_all(size):
+    """Such a note would also hide the blocked paths between all other members, and any member could claim the loss."""
+    ids = [f"n{number}" for number in range(1, size + 1)]
+    peers = {id: [short_id(peer) for peer in ids if peer != id] for id in ids}
+    reports = {id: replace(HEALTHY, delivered_probes=tuple(peers[id]) * 5) for id in ids}
+    reports["n1"] = replace(HEALTHY, lost_probes=tuple((peer, 40) for peer in peers["n1"]) * 20)
+    reports["n2"] = replace(reports["n2"], lost_probes=((short_id("n3"), 5),))
+    assert locate(reports) == []
