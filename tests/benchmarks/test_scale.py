@@ -76,9 +76,9 @@ def test_idle_bytes_do_not_grow_with_cluster_size() -> None:
     """Probe traffic is constant, and syncs become less frequent as the cluster grows."""
     per_s = [formula.idle_bytes_per_s(nodes, SETTINGS) for nodes in (5, 50, 1_000, 10_000)]
     assert per_s == sorted(per_s, reverse=True)
-    assert per_s[-1] == pytest.approx(213 + formula.SYNC_SIZE / 3_000)
-    assert formula.idle_packets_per_s(5, SETTINGS) == pytest.approx(2.06)
-    assert formula.idle_packets_per_s(5, Settings.wan()) == pytest.approx(0.4 + 18 / 600)
+    assert per_s[-1] == pytest.approx(213 * 2 / 3 + 97 + formula.SYNC_SIZE / 3_000)
+    assert formula.idle_packets_per_s(5, SETTINGS) == pytest.approx(7 / 3 + 0.06)
+    assert formula.idle_packets_per_s(5, Settings.wan()) == pytest.approx(7 / 15 + 18 / 600)
 
 
 def test_datagram_size_includes_all_headers() -> None:
@@ -128,10 +128,10 @@ def test_table_has_formula_and_ratio() -> None:
 
 
 def test_row_is_formatted_in_one_line() -> None:
-    said = format_row(Growth().add(_point("bytes", "real", 5, 218.7)))
+    said = format_row(Growth().add(_point("bytes", "real", 5, 244.7)))
     assert "\n" not in said
     assert said.startswith("real      N = 5")
-    assert said.endswith("formula       219, ratio 1.00")
+    assert said.endswith("formula       245, ratio 1.00")
 
 
 # --- pages --------------------------------------------------------------------------------------

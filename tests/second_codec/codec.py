@@ -226,6 +226,7 @@ PACKET: Final[Table] = {
     7: ("no seat", fields("winner:b16")),
     8: ("twin ping", fields("number:u32 incarnation:version start:u64 host:host port:port")),
     9: ("keys shown", fields("key_ids:key_ids view_hash:u64")),
+    10: ("heartbeat", fields("")),
     11: ("record-req", fields("target:b16 incarnation:version")),
     12: ("padding", fields("filler:filler")),
     13: ("fact batch", fields("number:u64 first:u64 last:u64 wants_ack:flag")),

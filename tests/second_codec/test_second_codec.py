@@ -47,6 +47,7 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
     "record-req": {"target": NODE, "incarnation": 5},
     "forgotten": {"subject": NODE, "incarnation": 5},
     "show keys": {},
+    "heartbeat": {},
     "padding": {"filler": bytes(3)},
     "no seat": {"winner": NODE},
     "twin ping": {"number": 7, "incarnation": 5, "start": 8, "host": bytes([10, 0, 0, 1]), "port": 7946},

@@ -68,7 +68,7 @@ async def test_key_file_that_an_operator_replaced_stays_and_is_logged_once(
     for _ in range(3):
         await state.files.check()
     assert file.read_bytes() == before
-    assert caplog.text.count(f"start it with --key-file {file} to use them") == 1
+    assert caplog.text.count(f"start it with `--key-file {file}` to use them") == 1
 
 
 async def test_lost_admin_token_is_logged_once(state: State, caplog: pytest.LogCaptureFixture) -> None:
