@@ -88,13 +88,15 @@ def test_datagram_size_includes_all_headers() -> None:
 
 @pytest.mark.slow
 def test_wire_counter_matches_the_idle_traffic_formula() -> None:
-    """Two idle members send only pings, acks and syncs of identical views."""
+    """Two idle members send only heartbeats, pings, acks and syncs of identical views."""
     world, wire, lasts_s = World(1, SETTINGS, transport=ObjectTransport), simulated.WireCounter(), 1_800.0
     world.watch(wire, routine=True)
     nodes = world.settled(2)
     world.run(lasts_s)
     syncs = sum(node.engine.counters.syncs for node in nodes)
-    streams_size = wire.bytes - sum(node.sent for node in nodes) * 106.5
+    probe_count = sum(node.engine.counters.probes for node in nodes)
+    heartbeat_count = sum(node.sent for node in nodes) - 2 * probe_count
+    streams_size = wire.bytes - probe_count * 213 - heartbeat_count * 97
     assert syncs > 10
     assert streams_size / syncs == pytest.approx(formula.SYNC_SIZE, rel=0.03)
 

@@ -108,8 +108,13 @@ async def test_warning_as_an_error_does_not_stop_the_node(config):
 @pytest.mark.parametrize("name", ["web", "not.in.dns"])
 def test_valid_fields_get_no_warning(source, name):
     with recording() as caught:
-        source.register(name, 80, tags=["v1"], enable_tag_override=True, checks=[{"TTL": "1h"}])
+        source.register(name, 80, tags=["v1"], enable_tag_override=False, checks=[{"TTL": "1h"}])
     assert not caught
+
+
+def test_tag_override_is_a_field_without_effect(source):
+    with one_warning("enable_tag_override"):
+        source.register("web", 80, enable_tag_override=True)
 
 
 def test_command_prints_its_own_warning_only(cluster, tmp_path):
