@@ -10,7 +10,7 @@ import pytest
 
 from shoal.protocol.swim.members.live_set import ring_position
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
-from shoal.simulations.world import Node, ObjectTransport, World
+from shoal.simulations.world import Latency, Node, ObjectTransport, World
 from shoal.simulations.world.sealed_transport import SealedTransport
 from tests.simulations.playbook import HOUR_S, all_alive, failures
 from tests.support.effort import long_cases
@@ -133,6 +133,15 @@ def test_missing_heartbeats_fail_no_healthy_member(size, count, fault):
         fault(world, victim, others)
         world.run(60.0)
         assert not failures(world.nodes), seed
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_heartbeats_that_a_slow_link_delays_cause_no_accusation(seed):
+    """A round trip outlasts the probe timeout, and the delays vary by more than a heartbeat's allowance."""
+    world = World(seed, Settings.lan(), latency=Latency.uniform(0.22, 0.38), transport=ObjectTransport)
+    nodes = world.settled(8)
+    world.run(120.0)
+    assert not any(node.engine.counters.suspicions for node in nodes)
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -32,9 +32,11 @@ def test_upgrade_fails_if_members_reject_unknown_fields(monkeypatch: pytest.Monk
             raise MalformedMessage("record is not an array of 15")
         return statement
 
-    assert violations(3) == ()
-    monkeypatch.setattr(Verifier, "open_statement", refuse)
-    assert violations(3) != ()
+    with monkeypatch.context() as broken:  # only about one plan in three exposes the defect
+        broken.setattr(Verifier, "open_statement", refuse)
+        caught = next(filter(violations, range(1, 17)), None)
+    assert caught is not None
+    assert violations(caught) == ()
 
 
 def test_upgrade_counts_the_messages_of_the_next_version() -> None:
