@@ -348,10 +348,10 @@ def test_second_codec_refuses_the_characters_of_the_page() -> None:
 
 def test_second_codec_ignores_what_later_versions_add() -> None:
     added = [1, True, None, 0.5, "text", b"bytes", [1, "text"]]
-    assert codec.read_packet(msgpack.packb([[1, 7, *added], [2, 7, None, *added], [10, *added], [200]])) == [
+    assert codec.read_packet(msgpack.packb([[1, 7, *added], [2, 7, None, *added], [31, *added], [200]])) == [
         ("ping", {"number": 7}),
         ("ack", {"number": 7, "view_hash": None}),
-        ("unknown", {"kind": 10}),
+        ("unknown", {"kind": 31}),
         ("unknown", {"kind": 200}),
     ]
     assert codec.read_statement(bytes(64) + b"\xc8\x90", CLUSTER.id) == ("unknown", {"kind": 200})
