@@ -85,6 +85,18 @@ async def test_reads_fail_when_the_load_stalls(cluster, monkeypatch):
 
 
 @simulated(nodes=3)
+async def test_nodes_that_restart_together_do_not_hold_reads_for_a_dead_peer(cluster):
+    """Their syncs with each other must not renew the wait."""
+    await fill_catalog(cluster)
+    await cluster["n1"].lose()
+    restarted = [cluster["n2"], cluster["n3"]]
+    async with trio.open_nursery() as nursery:
+        for machine in restarted:
+            nursery.start_soon(machine.restart)
+    await cluster.until(lambda: all(machine.node.completeness.is_readable for machine in restarted), 10)
+
+
+@simulated(nodes=3)
 async def test_nodes_that_restart_together_are_ready_only_once_they_serve_the_catalog(cluster, monkeypatch):
     await fill_catalog(cluster)
     SlowStreams(monkeypatch, 30_000)
