@@ -64,7 +64,7 @@ def _offer(member_host: str, scheme: str, listeners: dict[str, Address | None]) 
             address = "" if ip_address(listener.host).is_unspecified else listener.host
             return Service(METRICS_ID, AGENT_SERVICE, (dialect,), address, listener.port, (_PATH, ("scheme", scheme)))
     _log.warning(
-        "offer_metrics has no effect, because HTTP listens only on loopback: "
-        "to let Prometheus discover this node, set http to an address that other hosts can reach, and enable acl"
+        "offer_metrics has no effect, because HTTP listens only on loopback: to let Prometheus discover this node, "
+        "set http to an address that other hosts can reach, with acl and a TLS certificate"
     )
     return None
