@@ -59,6 +59,7 @@ def test_node_from_a_partial_view_comes_to_rest_beside_a_released_member(release
     assert register(new, EAST) == 200
     old.start()
     cluster.wait_all_alive(60)
+    wait_until("both have synced", lambda: all(agent.ask("GET", "/readyz").status == 200 for agent in (new, old)), 60)
     expect(cluster.agents, east=[EAST])
     time.sleep(10)  # for a move
     for agent, address in ((new, WEST), (old, EAST)):
