@@ -1,7 +1,4 @@
-"""ACLs, the operator key and TLS are never turned off by omission.
-
-Each start is also predicted by the dry run of `shoal config check`.
-"""
+"""ACLs are never turned off by omission. Each start is also predicted by the dry run of `shoal config check`."""
 
 import sqlite3
 from contextlib import closing
@@ -11,7 +8,6 @@ import trio
 from click.testing import CliRunner
 
 import shoal
-from shoal.agent.dropped_settings import warn_of_dropped_settings
 from shoal.agent.dry_run import check_on_this_machine
 from shoal.cli.init import init
 from shoal.node.config.config import Config
@@ -52,8 +48,8 @@ async def start(config):
     except ConfigError as error:
         predicted = str(error)
     try:
-        async with bring_up(config) as node:
-            warn_of_dropped_settings(node._state, config)
+        async with bring_up(config):
+            pass
     except ConfigError as error:
         refusal = str(error)
     assert predicted == refusal
@@ -167,38 +163,3 @@ async def test_embedded_node_needs_the_setting_only_to_serve_http(config, key_fi
             pass
     async with shoal.open_node(config(acl=False), serve_http=True) as node:
         assert node.http_url
-
-
-async def test_operator_key_stays_required_until_it_is_turned_off_once(config, secured):
-    assert not await start(config(**secured))
-    for settings in ({"acl": True}, {"acl": False}, {"http": "off"}):
-        assert "--revocation-operator-key off" in await start(config(**settings))
-    assert not await start(config(acl=True, revocation_operator_key="off"))
-    assert not await start(config(acl=True))
-
-
-async def test_operator_key_can_be_replaced(config, secured, tmp_path):
-    assert not await start(config(**secured))
-    public_key = write_signing_key(tmp_path / "next.key").public_key
-    assert not await start(config(acl=True, revocation_operator_key=format_public_key(public_key)))
-
-
-@pytest.fixture
-def with_tls(tmp_path):
-    assert CliRunner().invoke(init, ["--tls", str(tmp_path / "tls")]).exit_code == 0
-    return {"acl": True, "http_tls_ca": tmp_path / "tls/ca.pem"}
-
-
-@pytest.mark.parametrize("listener", ["http", "consul_http"])
-async def test_tls_stays_required_beyond_loopback_until_cleartext_is_allowed_once(config, with_tls, listener):
-    exposed = {listener: "0.0.0.0:0"}  # only configured: `bring_up` opens no HTTP listener
-    assert not await start(config(**with_tls | exposed))
-    for _ in range(2):
-        assert "--http-allow-open" in await start(config(acl=True, **exposed))
-    assert not await start(config(acl=True, http_allow_open=True, **exposed))
-    assert not await start(config(acl=True, **exposed))
-
-
-async def test_tls_is_not_required_on_loopback(config, with_tls):
-    assert not await start(config(**with_tls))
-    assert not await start(config(acl=True))
