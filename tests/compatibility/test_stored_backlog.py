@@ -1,4 +1,4 @@
-"""The direct messages and user events that a stopping agent saved are still delivered. See `write_backlog`."""
+"""The direct messages, user events and departures that a stopping agent saved are delivered. See `write_backlog`."""
 
 import signal
 import sys
@@ -53,8 +53,8 @@ def running(agent, command):
         agent.kill()
 
 
-def wait_for_events(directory, expected):
-    wait_until("the script has run", lambda: (directory / "out").read_text().split() == expected["events"])
+def wait_for_input(directory, words):
+    wait_until("the script has run", lambda: (directory / "out").read_text().split() == words)
 
 
 def check_messages(agent, expected):
@@ -69,17 +69,17 @@ def check_messages(agent, expected):
 @pytest.mark.parametrize("release", [*releases_since("0.11.0")[1:], pytest.param("current", marks=pytest.mark.long)])
 def test_backlogs_are_delivered(tmp_path, agent, expected):
     with running(agent, COMMAND):
-        wait_for_events(tmp_path, expected)
+        wait_for_input(tmp_path, expected["departure"] + expected["events"])
         check_messages(agent, expected)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("release", ["current"])
-def test_rollback_runs_the_events_and_keeps_the_messages(tmp_path, agent, expected, released):
+def test_rollback_runs_the_events_and_keeps_the_rest(tmp_path, agent, expected, released):
     with running(agent, released):
-        wait_for_events(tmp_path, expected)
+        wait_for_input(tmp_path, expected["events"])
         agent.send_signal(signal.SIGTERM)
         assert agent.wait_end() == 0
     with running(agent, COMMAND):
         check_messages(agent, expected)
-    wait_for_events(tmp_path, expected)
+        wait_for_input(tmp_path, expected["events"] + expected["departure"])

@@ -3,8 +3,8 @@
 FILE is a .tar.xz with:
 
     n1/            the data directory of an agent that stopped cleanly, with unread direct messages, and with user
-                   events that its script had not started
-    expected.json  the messages and the payloads of those events, oldest first
+                   events and a departure that its script had not started
+    expected.json  the messages and the payloads of those events, oldest first, and the fields of the departure
 
 The checkout must be later than 0.11.0.
 """
@@ -16,19 +16,25 @@ import sys
 import tarfile
 from pathlib import Path
 
-from tests.compatibility.record import running, using, wait_until
+from tests.compatibility.record import Agent, running, using, wait_until
 from tests.compatibility.write_data import call
 
 HANDLER = """
 [[handler]]
 name = "deploys"
-events = ["user"]
+events = ["user", "member-leave"]
 script = "{script}"
 """
 BLOCKED = "touch started; for i in $(seq 600); do kill -0 $PPID || break; sleep 0.1; done"
 """Runs until its agent has exited."""
 MESSAGES = ("rebuild shard 7", "", "équipe")
 EVENTS = ("v1", "v2")
+DEPARTURE = ("n2", "127.0.0.1", "web", "role=web")
+
+
+def statuses(agent: Agent) -> dict[str, str]:
+    """Return the status of each member that the agent lists."""
+    return {member["name"]: member["status"] for member in call(agent, "GET", "/v1/cluster/members")["members"]}
 
 
 def main() -> None:
@@ -42,13 +48,18 @@ def main() -> None:
             for text in MESSAGES:
                 call(agent, "POST", "/v1/cluster/messages", {"to": "n1", "text": text})
             wait_until("the script starts", Path("started").exists)
+            with running("n2", f"--acl --tag role=web --join {agent.listening['gossip']}") as peer:
+                wait_until("n2 joins", lambda: statuses(agent).get("n2") == "alive")
+                os.kill(peer.pid, signal.SIGINT)
+                wait_until("n2 leaves", lambda: statuses(agent)["n2"] == "left")
             os.kill(agent.pid, signal.SIGTERM)
             os.waitpid(agent.pid, 0)
-        for name in ("inbox.json", "handler-backlog.json"):
+        for name in ("inbox.json", "handler-backlog.json", "handler-departures.json"):
             if not Path("n1", name).exists():
                 raise RuntimeError(f"n1 has saved no {name}")
         messages = [[agent.listening["id"], text] for text in MESSAGES]
-        Path("expected.json").write_text(json.dumps({"messages": messages, "events": EVENTS}, indent=2))
+        expected = {"messages": messages, "events": EVENTS, "departure": DEPARTURE}
+        Path("expected.json").write_text(json.dumps(expected, indent=2))
         with tarfile.open(file, "w:xz") as archive:
             for name in ("n1", "expected.json"):
                 archive.add(name)

@@ -8,7 +8,7 @@
     script_order
                 one order for the member events of Serf-style scripts
     script_backlog
-                keeps queued user events across a restart
+                keeps queued user events and departures across a restart
     webhook     the sink that posts to a URL
     sample      sample events for `shoal handlers test`
 

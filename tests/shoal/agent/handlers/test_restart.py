@@ -1,4 +1,4 @@
-"""A clean stop and start of the agent neither loses nor repeats a user event."""
+"""A clean stop and start of the agent neither loses nor repeats a user event or a departure."""
 
 import json
 import subprocess
@@ -33,8 +33,8 @@ def handled():
 
 
 @asynccontextmanager
-async def agent(handler, **changes):
-    config = settings("n1", event_handlers=[handler], **changes)
+async def agent(*handlers, **changes):
+    config = settings("n1", event_handlers=list(handlers), **changes)
     async with bring_up(config) as node, trio.open_nursery() as nursery:
         nursery.start_soon(run._Agent(node, config, lambda: config).run)
         yield node
@@ -68,6 +68,55 @@ async def test_running_script_finishes_and_its_queue_runs_once_after_the_restart
             await node.fire("e", last.encode())
             await until(lambda last=last: last in handled(), WAIT_S)
     assert handled() == [*"01234"]
+
+
+BLOCKED = "touch started; for i in $(seq 300); do test -e go || sleep 0.05; done"
+RECORD = 'while read name host rest; do echo "$SERF_EVENT:$name:$host:$(echo $rest | tr " " :)" >> out; done'
+
+
+async def stop_with_a_queued_departure(handlers, peer_settings):
+    """Have n2 leave while n1's first handler is busy, and stop n1. Return the settings with which n2 joined."""
+    async with agent(*handlers) as node:
+        joining = {"join": [str(node.address)], "key_file": Path("n1", run.KEY_FILE_NAME), **peer_settings}
+        async with open_node(settings("n2", **joining)) as peer:
+            await until(lambda: events_of("n2"), WAIT_S)
+            await node.fire("block")
+            await until(Path("started").exists, WAIT_S)
+            await peer.leave()
+        await until(lambda: node.members("left"), WAIT_S)
+    Path("go").touch()
+    return joining
+
+
+def events_of(name):
+    return [line for line in handled() if f":{name}:" in line]
+
+
+@pytest.mark.slow
+async def test_queued_departure_runs_once_after_the_restart(monkeypatch):
+    monkeypatch.setattr(dispatch, "DRAIN_S", 0.01)
+    monkeypatch.setattr(dispatch, "FINISH_S", 0.01)
+    handler = f"user,member-join,member-leave=if [ $SERF_EVENT = user ]; then {BLOCKED}; else {RECORD}; fi"
+    await stop_with_a_queued_departure([handler], {"tags": {"role": "web"}, "datacenter": "east"})
+    for starts in (2, 3):
+        async with agent(handler):
+            await until(lambda starts=starts: len(events_of("n1")) == starts, WAIT_S)
+    join, leave = events_of("n2")
+    assert join == "member-join:n2:127.0.0.1:web:role=web,dc=east"
+    assert leave == join.replace("join", "leave")
+
+
+@pytest.mark.slow
+async def test_saved_departure_precedes_another_scripts_join(monkeypatch):
+    """The member is back by the restart, so its departure must not remove it after the join has added it."""
+    monkeypatch.setattr(dispatch, "DRAIN_S", 0.01)
+    monkeypatch.setattr(dispatch, "FINISH_S", 0.01)
+    remove = f"user,member-leave=if [ $SERF_EVENT = user ]; then {BLOCKED}; else sleep 4; {RECORD}; fi"
+    handlers = (remove, f"member-join={RECORD}")
+    joining = await stop_with_a_queued_departure(handlers, {})
+    async with agent(*handlers) as node, open_node(settings("n2", **joining | {"join": [str(node.address)]})):
+        await until(lambda: len(events_of("n2")) == 3, WAIT_S)
+    assert [line.partition(":")[0] for line in events_of("n2")] == ["member-join", "member-leave", "member-join"]
 
 
 @pytest.mark.slow
