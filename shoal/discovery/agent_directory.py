@@ -1,8 +1,10 @@
 """The directory of a local agent. The agent outlives the program, so a TTL check shows that the program runs."""
 
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
+from urllib.parse import urlsplit
 
 from shoal.api.dns.names import ServiceName
 from shoal.api.native.answers import InstanceAnswer, InstancesAnswer
@@ -13,6 +15,7 @@ from shoal.client.service_watch import watch_instances
 from shoal.discovery.directory import AccessDenied, NotStored, Registration, Watch
 from shoal.discovery.endpoint import Endpoint, Weighted
 from shoal.node.arguments import as_list
+from shoal.node.transport.resolver import is_own_host
 from shoal.protocol.address import split_host_port
 
 PROCESS_CHECK = {
@@ -47,6 +50,13 @@ class AgentDirectory:
         with _translating_errors():
             host, _ = split_host_port(self._client.identity()["address"])
         return host
+
+    def is_local(self) -> bool:
+        try:
+            resolved = socket.getaddrinfo(urlsplit(self._client.url).hostname, None, type=socket.SOCK_STREAM)
+            return any(is_own_host(str(address[0])) for *_, address in resolved)
+        except OSError as error:
+            raise ConnectionError(f"cannot resolve the host name in {self._client.url}: {error}") from error
 
     def register(self, registration: Registration) -> None:
         name, port, fields = registration

@@ -50,6 +50,9 @@ class Directory(Protocol):
     def own_host(self) -> str:
         """Return the address that the node advertises."""
 
+    def is_local(self) -> bool:
+        """Return whether the node shares this process's addresses, even if it advertises another one, as behind NAT."""
+
     def register(self, registration: Registration) -> None:
         """Register a service so that it does not outlive this process for long."""
 

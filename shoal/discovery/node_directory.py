@@ -46,6 +46,9 @@ class NodeDirectory:
 
         return self._call(read)
 
+    def is_local(self) -> bool:
+        return True
+
     def register(self, registration: Registration) -> None:
         name, port, fields = registration
         self._call(lambda node: node._register(name, port, {**fields, "is_temporary": True}))
