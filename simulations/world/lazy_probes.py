@@ -3,7 +3,7 @@
 In a large steady cluster, nearly all events are pings and acks between nodes that agree. The engine calls this module
 before sending a ping. If both nodes are healthy and share a view, and the network is lossless, the probe succeeds with
 a sampled round-trip time. The target is still woken, because a ping triggers its own probe. All other probes are sent
-normally.
+normally, and so is every heartbeat.
 
 This is only for worlds without watchers that measure time and cost. Campaigns send every packet.
 """

@@ -76,7 +76,7 @@ class ObjectTransport:
         """Send to the node with that ID at that address. No other node could decrypt a real datagram."""
         world, id = self._world, node.id
         target = world.by_id.get(effect.to)
-        if target is None or not target.running or target.address is not effect.address:
+        if target is None or not target.running or target.address != effect.address:
             target = world.listener(effect.to, effect.address)
             if target is None:
                 return
