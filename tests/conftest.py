@@ -1,6 +1,5 @@
 """Setup for every test: the Hypothesis profile, the selection and order of tests, and common fixtures."""
 
-import fcntl
 import gc
 import logging
 import os
@@ -8,7 +7,6 @@ import pickle
 import re
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -18,6 +16,7 @@ from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.runtime.supervisor import fail_on_errors
 from tests.support import memo_check, surroundings
 from tests.support.effort import examples, required_markers
+from tests.support.locks import locked
 from tests.support.slow_report import SlowReport
 from tests.support.strange_server import closed_port
 
@@ -69,20 +68,12 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None
 
 
-@contextmanager
-def _locked(path: Path) -> Iterator[None]:
-    with path.open("rb") as file:
-        with suppress(OSError):  # some file systems have no locks
-            fcntl.flock(file, fcntl.LOCK_EX)
-        yield
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector):
     """Let one worker at a time import a file, so that the first compiles it and the others load its bytecode."""
     if not isinstance(collector, pytest.Module):
         return (yield)
-    with _locked(collector.path):
+    with locked(collector.path):
         return (yield)
 
 
@@ -92,7 +83,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items.sort(key=lambda item: item.path.is_relative_to(WHOLE_AGENTS))
     if "not slow" in required_markers(config):
         items.sort(key=lambda item: not item.get_closest_marker("smoke"))
-    with _locked(Path(__file__)):  # the first worker fills Hypothesis's caches of source constants and Unicode tables
+    with locked(Path(__file__)):  # the first worker fills Hypothesis's caches of source constants and Unicode tables
         yield
         if any(item.get_closest_marker("hypothesis") for item in items):
             strategies.text().validate()

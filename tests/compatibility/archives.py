@@ -6,10 +6,12 @@ import sys
 import tarfile
 import time
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 from shoal.simulations.processes.agent_process import run_shoal
 from tests.compatibility.recordings import RELEASED
 from tests.compatibility.write_member import ADDRESSES
+from tests.support.locks import locked
 from tests.support.polling import wait_until
 
 DOWNTIME_S = 60
@@ -42,7 +44,11 @@ def unpack(release, source, agent, directory):
 
 @contextmanager
 def silent_peers(*more):
-    """Bind the stored peers' ports, so that the agent dials no other program. Concurrent test runs take turns."""
+    """Bind the stored peers' ports, so that the agent dials no other program.
+
+    Workers wait on a lock, because one that only polled would rarely catch the gap between another's tests. The polling
+    is for runs in other checkouts.
+    """
 
     def try_bind(held, address):
         host, port = address.split(":")
@@ -52,7 +58,7 @@ def silent_peers(*more):
             return False
         return True
 
-    with ExitStack() as stack:
+    with locked(Path(__file__)), ExitStack() as stack:
         for name in ("issuer", "crashed", "retired", *more):
             for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM):
                 held, address = stack.enter_context(socket.socket(type=kind)), ADDRESSES[name]
