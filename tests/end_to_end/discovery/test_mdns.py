@@ -145,7 +145,9 @@ def test_other_keys_and_names_stay_apart(lan):
     wait_until("both are rejected", lambda: warnings(agents[0]) and warnings(agents[1]))
     wait_until("all are ready", lambda: all(map(is_ready, agents)))
     hold_for(8, "all stay alone", lambda: all(agent.statuses() == {agent.name: "alive"} for agent in agents))
-    assert [len(warnings(agent)) for agent in agents] == [1, 1, 0]
+    each_direction = ["shoal.join", "shoal.stream"]  # it was rejected, and it rejected the other
+    loggers = [sorted(entry["logger"] for entry in warnings(agent)) for agent in agents]
+    assert loggers == [each_direction, each_direction, []]
     wait_cluster(agents[0], lan.start(4))
 
 
