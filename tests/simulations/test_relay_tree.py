@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 from functools import partial
+from math import inf
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,6 +11,7 @@ from shoal.protocol.swim.effects import Send
 from shoal.protocol.swim.timers import Timer
 from shoal.protocol.wire.relay import FactBatch
 from shoal.protocol.wire.statement import CAPABILITIES, RELAYS_FACTS
+from shoal.simulations.checkers.capability import CapabilityRespected
 from shoal.simulations.world.cpu import Cpu
 from tests.simulations.workloads import Fleet
 from tests.support.effort import long_cases
@@ -177,3 +180,23 @@ def test_a_member_without_the_capability_gets_every_change_but_no_batch():
     assert measure(fleet, briefly).longest_s <= 0.5
     assert measure(fleet, lambda _: fleet.world.put_fact(fleet.nodes[5], b"large", bytes(3_000))).longest_s <= 0.5
     assert not batches.sizes
+
+
+def test_members_that_drop_the_capability_between_changes_get_no_further_batch_or_poll():
+    fleet = Fleet(12, 0)
+    violations = []
+    law = CapabilityRespected(fleet.world, lambda *violation: violations.append(violation))
+    fleet.world.watch(SimpleNamespace(see_step=lambda step: law.see_step(step, ()), see_event=lambda *_: None))
+
+    def change_and_drop(_):
+        for node in fleet.nodes[:8]:
+            briefly(fleet, duration_s=0.5)
+            profile = replace(node.engine.local.profile, capabilities=CAPABILITIES & ~RELAYS_FACTS)
+            node.engine.local.update(node.now(fleet.world.now), profile)
+            fleet.world.perform_request(node, node.engine.context.drain())
+        briefly(fleet)
+
+    assert measure(fleet, change_and_drop).longest_s < inf
+    fleet.world.run(35.0)
+    assert not violations
+    assert all(node.engine.fact_tree.is_idle for node in fleet.nodes)
