@@ -94,6 +94,15 @@ def test_missing_heartbeat_costs_one_ping_if_the_member_responds():
     assert not dials(effects, Purpose.PING)
 
 
+def test_node_that_is_behind_with_its_input_waits_for_the_next_heartbeat():
+    engine = watched()
+    beat(engine, 2.0)
+    advance(engine, 3.09)
+    engine.handle_backlog(3.09)
+    assert not pings(advance(engine, 4.19))
+    assert pings(advance(engine, 4.21))
+
+
 def test_late_heartbeat_stands_for_the_ack():
     engine = watched()
     beat(engine, 2.0)
