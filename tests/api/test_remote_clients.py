@@ -9,6 +9,7 @@ from tests.api.http_client import RawClient, fetch_app, make_app, make_consul_ap
 from tests.api.memory_node import MemoryNode, token_of, token_without
 from tests.api.observe import count_calls
 from tests.api.route_table import APPS, OPEN, concrete
+from tests.support.needs import needs_loopback_range
 
 REMOTE = "192.0.2.1"
 JOIN = "/v1/agent/join?address=127.0.0.1:4648"
@@ -94,6 +95,7 @@ async def test_no_open_route_names_another_member(name, autojump_clock):
             assert not any(address in text for address in others), rule
 
 
+@needs_loopback_range
 async def test_local_request_is_not_replayed_to_another_machine():
     app = make_app(MemoryNode(), acl=True)
 
