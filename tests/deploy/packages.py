@@ -17,6 +17,7 @@ CACHE = ROOT / "build" / "test-packages"
 """Keeps the packages of releases between runs."""
 BUILD_TIMEOUT_S = 600.0
 SYSTEM_PYTHON = "/usr/bin/python3"
+"""The package of 0.11.0 is built for it."""
 
 
 def why_no_build() -> str:
@@ -24,7 +25,9 @@ def why_no_build() -> str:
     if sys.platform != "linux" or shutil.which("dpkg-deb") is None or not Path(SYSTEM_PYTHON).exists():
         return "no Debian here: dpkg-deb or its Python is missing"
     if run(SYSTEM_PYTHON, "-c", "import ensurepip, tomllib").returncode != 0:
-        return "building the package needs python3-venv, of Python 3.11 or later"
+        return "building the previous release's package needs python3-venv"
+    if shutil.which("micromamba") is None:
+        return "building the package needs micromamba"
     return "" if shutil.which("strip") else "building the package needs binutils"
 
 

@@ -16,12 +16,20 @@ from tests.deploy.machine import Machine, running_machine, why_no_machine
 from tests.deploy.manifest import DEPLOY
 from tests.deploy.packages import build_current, repack_as_later, why_no_build
 from tests.support.polling import wait_until
+from tests.support.programs import run
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 OWN_OF_DPKG = ("/var/lib/dpkg/status-old", "/var/log/", "/var/cache/man/")
 OWN_OF_USERS = ("/etc/passwd-", "/etc/group-", "/etc/shadow-", "/etc/gshadow-")
 """Backups that every change of a user leaves."""
+IMPORT_EXTENSIONS = """
+import pkgutil, sys
+(folder,) = (path for path in sys.path if path.endswith("lib-dynload"))
+for module in pkgutil.iter_modules([folder]):
+    __import__(module.name)
+"""
+LIST_CAS = "import ssl; print(sorted(ca['serialNumber'] for ca in ssl.create_default_context().get_ca_certs()))"
 
 
 @pytest.fixture(scope="module")
@@ -73,12 +81,18 @@ def test_package_has_exactly_the_runtime_dependencies(package: Path, tmp_path: P
     names = {found.name.partition("-")[0].lower() for found in packages.glob("*.dist-info")}
     assert {"shoal", "trio", "pynacl", "google_re2"} <= names
     assert names.isdisjoint({"pytest", "ruff", "mypy", "pip", "setuptools", "matplotlib", "distributed"})
-    check = "import importlib.metadata as m, sys; sys.path[:] = [p for p in sys.path if 'dist-packages' not in p]"
-    loaded = subprocess.run(
-        ["/usr/bin/python3", "-I", "-c", f"{check}; sys.path.insert(0, {str(packages)!r}); import shoal.agent"],
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
+    python = tmp_path / "usr/lib/shoal/python/bin/python3"
+    loaded = run(python, "-I", "-c", f"import sys; sys.path.insert(0, {str(packages)!r}); import shoal.agent")
     assert loaded.returncode == 0, loaded.stderr
+
+
+def test_own_python_is_complete_and_trusts_the_cas_of_the_host(machine: Machine) -> None:
+    """Webhooks and HTTPS checks rely on the CAs that an operator has added to the host."""
+    machine.output("dpkg", "-i", "/mnt/shoal.deb")
+    python = "/usr/lib/shoal/bin/python3"
+    machine.output(python, "-c", IMPORT_EXTENSIONS)
+    assert machine.output(python, "-c", LIST_CAS) == machine.output("/usr/bin/python3", "-c", LIST_CAS) != "[]"
+    machine.output("dpkg", "--purge", "shoal")
 
 
 def test_install_start_reload_upgrade_and_purge(machine: Machine) -> None:
