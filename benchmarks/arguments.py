@@ -14,7 +14,7 @@ tiny_option = click.option(
 )
 
 
-class Seconds(click.ParamType):  # type: ignore[type-arg]  # not generic before click 8.4
+class Seconds(click.ParamType[float]):
     """A positive duration in seconds."""
 
     name = "seconds"
@@ -32,7 +32,7 @@ class Seconds(click.ParamType):  # type: ignore[type-arg]  # not generic before 
         return seconds
 
 
-class NodeCounts(click.ParamType):  # type: ignore[type-arg]  # not generic before click 8.4
+class NodeCounts(click.ParamType[tuple[int, ...]]):
     """Cluster sizes such as 5,20, sorted and deduplicated. Also accepts `none` if `may_be_none` is set."""
 
     name = "counts"

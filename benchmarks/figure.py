@@ -63,7 +63,7 @@ def format_columns(rows: Sequence[Sequence[str]], right: Container[int] = ()) ->
     """Format rows as a text table. Columns whose index is in `right` are right-aligned."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     formats = [f"{'>' if index in right else '<'}{width}" for index, width in enumerate(widths)]
-    return "\n".join("  ".join(map(format, row, formats)).rstrip() for row in rows)
+    return "\n".join("  ".join(map(format, row, formats, strict=True)).rstrip() for row in rows)
 
 
 def format_figures(figures: Sequence[Figure]) -> str:

@@ -22,11 +22,11 @@ class Used:
         """CPU seconds of all threads."""
         return sum(self.cpu_ns.values()) / 1e9
 
-    def cpu_s_since(self, earlier: "Used") -> float:
+    def cpu_s_since(self, earlier: Used) -> float:
         """Return the CPU seconds between two readings, without threads that ended in between."""
         return sum(ns - earlier.cpu_ns.get(thread, 0) for thread, ns in self.cpu_ns.items()) / 1e9
 
-    def switches_since(self, earlier: "Used") -> int:
+    def switches_since(self, earlier: Used) -> int:
         """Return the context switches between two readings."""
         return sum(count - earlier.switch_counts.get(thread, 0) for thread, count in self.switch_counts.items())
 
@@ -42,7 +42,7 @@ def read_used(pid: int) -> Used:
         try:
             cpu_ns[thread.name] = int((thread / "schedstat").read_text().split()[0])
             status = (thread / "status").read_text()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue  # a thread that has just ended
         switch_counts[thread.name] = sum(
             int(line.split()[1]) for line in status.splitlines() if "voluntary_ctxt_switches" in line

@@ -4,7 +4,7 @@
 # across restarts and never share it.
 # If you change the port with SHOAL_HTTP, also set SHOAL_HTTP_ADDR, which the health check uses.
 # The image does not include the `discover` extra, so name the seeds with --join.
-ARG BASE=python:3.13-slim
+ARG BASE=python:3.15-slim
 
 FROM ${BASE} AS build
 # If a locked package has no wheel for BASE, pip says so in two lines. On a base with compilers, pass `:none:` instead.
@@ -21,7 +21,7 @@ RUN /tools/bin/pip wheel --no-cache-dir --no-deps -w /wheel . \
 FROM ${BASE}
 # The base image has no bytecode for the standard library, and the node's user cannot write any. Without this step,
 # every start and every health check would compile it again.
-RUN python3 -m compileall -q -x '/(site-packages|test|tests|idlelib|lib2to3|tkinter|turtledemo)/' \
+RUN python3 -m compileall -q -x '/(site-packages|test|tests|idlelib|tkinter|turtledemo)/' \
     "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 COPY --from=build /opt/shoal /opt/shoal
 # compose.yaml mounts the cluster's key file under /keys.

@@ -175,7 +175,7 @@ def _read_like_inet_aton(host: str) -> IPv4Address | None:
     *leading, last = numbers
     try:
         return IPv4Address(bytes(leading) + last.to_bytes(4 - len(leading), "big"))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -1,12 +1,7 @@
 """Growth with a limit: dicts that evict their oldest entry or drop empty groups, and delays that double."""
 
-from typing import TypeVar
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-def put_bounded(entries: dict[K, V], key: K, value: V, size_max: int, *, refresh: bool = False) -> None:
+def put_bounded[K, V](entries: dict[K, V], key: K, value: V, size_max: int, *, refresh: bool = False) -> None:
     """Store an entry, and evict the oldest if there are too many. An existing key keeps its age unless `refresh`.
 
     Use an OrderedDict if evictions are frequent: a plain dict scans its deleted slots to find the oldest entry.
@@ -18,7 +13,7 @@ def put_bounded(entries: dict[K, V], key: K, value: V, size_max: int, *, refresh
         del entries[next(iter(entries))]
 
 
-def discard_from(groups: dict[K, dict[V, None]], key: K, value: V) -> None:
+def discard_from[K, V](groups: dict[K, dict[V, None]], key: K, value: V) -> None:
     """Remove a value from its group, and the group once it is empty."""
     del groups[key][value]
     if not groups[key]:

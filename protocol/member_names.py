@@ -10,11 +10,9 @@ supply only the lookups, and share the rule.
 """
 
 from collections.abc import Callable, Iterable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from shoal.protocol.ulid import ULID_TEXT_LENGTH, MemberId, format_ulid, parse_ulid
-
-T = TypeVar("T")
 
 SUFFIX_LENGTH = 4
 
@@ -29,7 +27,7 @@ class Label(NamedTuple):
     """None if it is unknown."""
 
 
-def find_by_id(text: str, get: Callable[[MemberId], T | None]) -> T | None:
+def find_by_id[T](text: str, get: Callable[[MemberId], T | None]) -> T | None:
     """Find a member by its ID, in either case."""
     if len(text) != ULID_TEXT_LENGTH:
         return None
@@ -40,7 +38,7 @@ def find_by_id(text: str, get: Callable[[MemberId], T | None]) -> T | None:
     return get(id)
 
 
-def find_by_name(
+def find_by_name[T](
     text: str,
     holder: Callable[[str], T | None],
     suffixed: Callable[[str, str], T | None],
@@ -66,7 +64,7 @@ def find_by_name(
     return member if member is not None and region_of(member) == region else None
 
 
-def find_listed(text: str, members: Iterable[T], label_of: Callable[[T], Label]) -> T | None:
+def find_listed[T](text: str, members: Iterable[T], label_of: Callable[[T], Label]) -> T | None:
     """Find a member in a list, by ID or by any form of its name."""
     labeled = [(label_of(member), member) for member in members]
 

@@ -6,13 +6,11 @@ gives stale results without any error, so the test suite computes the value agai
 """
 
 from collections.abc import Callable, Generator
-from typing import Generic, TypeAlias, TypeVar
 
-T = TypeVar("T")
-_Steps: TypeAlias = Generator[None, None, T]
+type _Steps[T] = Generator[None, None, T]
 
 
-class Memo(Generic[T]):
+class Memo[T]:
     """Holds the value of the latest version. Read the version just before each call."""
 
     __slots__ = ("_latest",)

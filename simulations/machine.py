@@ -71,7 +71,7 @@ def _commit(ignoring: Iterable[str]) -> str:
         name = _git("rev-parse", "--short", "HEAD")
         changes = _git("status", "--porcelain", "--", *(f":(exclude){file}" for file in ignoring))
         return name + ("+" if changes else "")
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return "unknown"
 
 

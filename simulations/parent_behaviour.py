@@ -27,7 +27,7 @@ def find_parent() -> str | None:
     try:
         has_changes = bool(_git("status", "--porcelain", "--untracked-files=no"))
         return _git("rev-parse", "--short", "HEAD" if has_changes else "HEAD^").decode().strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
 
 

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from multiprocessing import get_context
-from typing import TypeVar
 
 from rich.console import Console
 from rich.progress import (
@@ -18,14 +17,11 @@ from rich.progress import (
 
 from shoal.simulations.machine import core_count
 
-T = TypeVar("T")
-R = TypeVar("R")
-
 IN_FLIGHT_PER_JOB = 4
 """Items in flight per worker. This keeps workers busy without pushing millions of items into the pipes."""
 
 
-def compute(function: Callable[[T], R], items: Sequence[T], jobs: int | None = None) -> Iterator[tuple[int, R]]:
+def compute[R, T](function: Callable[[T], R], items: Sequence[T], jobs: int | None = None) -> Iterator[tuple[int, R]]:
     """Yield (index, result) as items complete. With one job, items run in order in this process.
 
     `function` and the items must be picklable. An exception from the function propagates and ends the iteration.
@@ -50,7 +46,7 @@ def compute(function: Callable[[T], R], items: Sequence[T], jobs: int | None = N
             pool.shutdown(wait=False, cancel_futures=True)
 
 
-def compute_all(function: Callable[[T], R], items: Sequence[T], label: str, jobs: int | None = None) -> list[R]:
+def compute_all[R, T](function: Callable[[T], R], items: Sequence[T], label: str, jobs: int | None = None) -> list[R]:
     """Return all results in item order, showing progress on stderr if it is a terminal."""
     results: dict[int, R] = {}
     with progress(MofNCompleteColumn()) as bar:

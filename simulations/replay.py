@@ -42,7 +42,7 @@ def _drawn(plan: Plan, scenario: Scenario) -> Plan | None:
     """Regenerate the plan, or return None if its scenario cannot."""
     try:
         return scenario.plan(plan.seed, plan.nodes, plan.options)
-    except (InvalidRequest, IndexError, ValueError):
+    except InvalidRequest, IndexError, ValueError:
         return None
 
 

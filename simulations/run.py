@@ -68,7 +68,7 @@ class Promises(Protocol):
         """Which running members must not be declared failed."""
 
     @property
-    def judge(self) -> "Callable[[Run], Iterator[str]] | None":
+    def judge(self) -> Callable[[Run], Iterator[str]] | None:
         """Checks a finished run, and yields a message for each broken promise."""
 
 

@@ -8,7 +8,7 @@ no single remaining part can be removed. See Zeller and Hildebrandt, "Simplifyin
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from msgspec.structs import asdict, replace
 
@@ -25,14 +25,12 @@ NUMBER = re.compile(r"\d[\d,.]*")
 WORDED = ("promise", "exception")
 """Checkers that cover many properties. The message, without its numbers, identifies the property."""
 
-P = TypeVar("P")
-T = TypeVar("T")
 Fails = Callable[[Plan], bool]
 Pass = Callable[[Any], Iterator[Any]]
 
 
 @dataclass(frozen=True, slots=True)
-class Shrunk(Generic[P]):
+class Shrunk[P]:
     """The result of shrinking."""
 
     plan: P
@@ -42,7 +40,7 @@ class Shrunk(Generic[P]):
     """Whether every candidate was tried before the attempts ran out."""
 
 
-class Shrinker(Generic[P]):
+class Shrinker[P]:
     """Removes parts of one plan."""
 
     def __init__(
@@ -108,7 +106,7 @@ def shrink(plan: Plan, fails: Fails, *, attempts_max: int = ATTEMPTS_MAX) -> Shr
 # --- candidates: each function yields smaller plans, the most aggressive first ------------------
 
 
-def without_parts(items: tuple[T, ...]) -> Iterator[tuple[T, ...]]:
+def without_parts[T](items: tuple[T, ...]) -> Iterator[tuple[T, ...]]:
     """Remove all items, then halves of them, then quarters, down to single ones."""
     size = len(items)
     while size:

@@ -126,7 +126,7 @@ def has_answer(reply: bytes, wanted: int) -> bool:
         return True
     try:
         return any(one.section == 0 and wanted in (one.type, ANY) for one in _find_records(reply))
-    except (dns.exception.DNSException, struct.error):
+    except dns.exception.DNSException, struct.error:
         return False
 
 

@@ -60,7 +60,7 @@ class Forwarder:
             if not local.outside_target:
                 return await self._forward(query, chain, is_tcp, size_max, read)
             answer = await self._complete(query, chain, await run_job(chain.add_local, local), read)
-        except (dns.exception.DNSException, struct.error):
+        except dns.exception.DNSException, struct.error:
             return Answer(Rcode.SERVFAIL)
         # The response code for a local name depends only on that name, even if its target does not exist.
         return replace(answer, rcode=Rcode.NOERROR) if answer.rcode == Rcode.NXDOMAIN else answer

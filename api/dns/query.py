@@ -77,7 +77,7 @@ def parse_query(packet: bytes) -> DnsQuery | None:
     if not is_plain:
         try:
             message = dns.message.from_wire(packet)
-        except (dns.exception.DNSException, NotImplementedError):  # the latter for an unknown TSIG algorithm
+        except dns.exception.DNSException, NotImplementedError:  # the latter for an unknown TSIG algorithm
             return DnsQuery(id, flags)
         edns = None if message.edns < 0 else Edns(message.payload, message.edns, message.ednsflags & 0xFFFF)
     name = packet[HEADER.size : name_end].lower()  # no label is long enough for its length to be a capital letter

@@ -7,7 +7,6 @@ cached names do not wait for it.
 
 import logging
 import socket
-import sys
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -40,8 +39,6 @@ LAST_QUERY_S: Final = 0.25
 """At shutdown, how long open connections are still read."""
 DRAIN_S: Final = 2.5
 """At shutdown, the time to finish accepted queries. It covers a failover but not a timeout: new queries wait."""
-IP_PKTINFO: Final = {"linux": 8, "darwin": 26}.get(sys.platform)
-"""The socket module has this constant only since Python 3.12."""
 CONTROL_SIZE: Final = socket.CMSG_SPACE(20)
 """Enough for an `in6_pktinfo`."""
 MAPPED_PREFIX: Final = bytes(10) + b"\xff\xff"
@@ -63,14 +60,14 @@ def _request_destinations(udp: socket.socket) -> None:
         return
     if udp.family == socket.AF_INET6:
         udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
-    elif IP_PKTINFO is not None:
-        udp.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
+    else:
+        udp.setsockopt(socket.IPPROTO_IP, socket.IP_PKTINFO, 1)
 
 
 def _destination(udp: socket.socket, control: Control) -> str:
     """Return the address that a datagram was sent to, or the socket's own if the kernel did not report it."""
     for level, kind, info in control:
-        if (level, kind) == (socket.IPPROTO_IP, IP_PKTINFO):
+        if (level, kind) == (socket.IPPROTO_IP, socket.IP_PKTINFO):
             return str(ip_address(info[8:12]))
         if (level, kind) == (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO):
             return str(ip_address(info[:16]))
@@ -101,7 +98,7 @@ class Server:
 
     async def serve_with(
         self,
-        others: Sequence["Server"],
+        others: Sequence[Server],
         shutdown: trio.Event | None = None,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:

@@ -35,7 +35,7 @@ class Attempt(msgspec.Struct, eq=False):
     """The part of a lookup that concerns one recursor."""
 
     query: DnsQuery
-    recursor: "Recursor"
+    recursor: Recursor
     scope: trio.CancelScope
     reply: bytes = b""
 
@@ -43,7 +43,7 @@ class Attempt(msgspec.Struct, eq=False):
 class Recursor:
     """One server's sockets, and what is known about its health."""
 
-    def __init__(self, address: Address, ports: "list[_Port]", streams_max: int) -> None:
+    def __init__(self, address: Address, ports: list[_Port], streams_max: int) -> None:
         self.address = address
         self._ignored: dict[bytes, float] = {}
         """When each of the first names since its last reply or network error was first sent."""
@@ -110,7 +110,7 @@ class Recursor:
                 if port in self._ports:
                     self._ports.remove(port)
 
-    def _choose_port(self) -> "_Port":
+    def _choose_port(self) -> _Port:
         """A port serves as many queries as there are open ports: one at low load, and up to 64 for 2,048 in flight."""
         port = next((one for one in reversed(self._ports) if one.server is self.address), None)
         if port is not None and not self._is_in_use(port):
@@ -123,7 +123,7 @@ class Recursor:
             self._ports.append(port)
         return port
 
-    def _is_in_use(self, port: "_Port") -> bool:
+    def _is_in_use(self, port: _Port) -> bool:
         return any(request.attempt not in self._late for request in port.requests.values())
 
     async def _exchange_over_tcp(self, attempt: Attempt) -> bytes:

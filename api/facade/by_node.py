@@ -9,7 +9,6 @@ parts to the next build. What a part holds is up to the front end: JSON for HTTP
 """
 
 from collections.abc import Callable, Hashable, Iterable
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -19,10 +18,8 @@ from shoal.api.facade.service_health import Instance
 from shoal.node.runtime.scheduler import Steps
 from shoal.protocol.ulid import MemberId
 
-T = TypeVar("T")
 
-
-class NodePart(msgspec.Struct, Generic[T], frozen=True, gc=False):
+class NodePart[T](msgspec.Struct, frozen=True, gc=False):
     """What one node contributes to a result. Its value must not refer back to it, as the collector ignores it."""
 
     id: MemberId
@@ -30,7 +27,7 @@ class NodePart(msgspec.Struct, Generic[T], frozen=True, gc=False):
     value: T
 
 
-def read_by_node(
+def read_by_node[T](
     catalog: CatalogView,
     lookup: Lookup,
     render: Callable[[list[Instance]], Steps[T]],

@@ -62,7 +62,7 @@ class Claim:
 
     __slots__ = ("account", "is_buffer", "key", "size")
 
-    def __init__(self, account: "Account", key: Hashable = None, *, is_buffer: bool) -> None:
+    def __init__(self, account: Account, key: Hashable = None, *, is_buffer: bool) -> None:
         self.account = account
         self.is_buffer = is_buffer
         self.key = key
@@ -70,7 +70,7 @@ class Claim:
         self.size = 0
 
     @property
-    def pool(self) -> "_Pool":
+    def pool(self) -> _Pool:
         """The pool that the claim counts in. It changes when the connection presents a token."""
         memory = self.account.memory
         pools = memory.with_token if self.account.has_token else memory.without_token
@@ -135,7 +135,7 @@ class _Pools(NamedTuple):
 class Account:
     """The claims of one connection."""
 
-    def __init__(self, memory: "ClientMemory", is_idle: Callable[[], bool]) -> None:
+    def __init__(self, memory: ClientMemory, is_idle: Callable[[], bool]) -> None:
         self.memory = memory
         self.is_idle = is_idle
         self.scope = trio.CancelScope()

@@ -68,7 +68,7 @@ class LogFollower(logging.Handler):
         """Buffer a record, or count it as lost if the buffer is full."""
         try:
             line = self.format(record)
-        except (ValueError, TypeError):  # the arguments do not fit the message, which logging itself reports
+        except ValueError, TypeError:  # the arguments do not fit the message, which logging itself reports
             return
         with suppress(trio.RunFinishedError):
             self._loop.run_sync_soon(self._add, line)
@@ -108,7 +108,7 @@ class LogHistory(logging.Handler):
         kept = copy(record)
         try:
             kept.msg = fit(headline(record), TEXT_LENGTH_MAX)
-        except (ValueError, TypeError):  # the arguments do not fit the message, which logging itself reports
+        except ValueError, TypeError:  # the arguments do not fit the message, which logging itself reports
             return
         kept.args = kept.exc_info = kept.exc_text = None
         is_event = "event" in getattr(record, FIELDS, {})

@@ -26,7 +26,7 @@ class Histogram(msgspec.Struct, frozen=True):
     labels: Mapping[str, str] = msgspec.field(default_factory=dict)
 
     @classmethod
-    def of(cls, distribution: Distribution, labels: Mapping[str, str] | None = None) -> "Histogram":
+    def of(cls, distribution: Distribution, labels: Mapping[str, str] | None = None) -> Histogram:
         """Return a distribution as a histogram."""
         buckets = tuple(zip(distribution.bounds, accumulate(distribution.counts), strict=False))
         return cls(buckets, sum(distribution.counts), distribution.total, labels or {})

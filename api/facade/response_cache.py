@@ -2,16 +2,14 @@
 
 from collections import OrderedDict
 from collections.abc import Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 ENTRIES_MAX: Final = 512
 """A monitoring system repeats one request per service."""
 TOTAL_SIZE_MAX: Final = 8 << 20
 
-T = TypeVar("T")
 
-
-class ResponseCache(Generic[T]):
+class ResponseCache[T]:
     """An LRU cache that holds one version per key."""
 
     def __init__(self) -> None:

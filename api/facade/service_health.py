@@ -30,12 +30,12 @@ class HealthFilter(Enum):
     PASSING = (CheckStatus.PASSING,)
 
     @classmethod
-    def for_listing(cls, *, only_passing: bool) -> "HealthFilter":
+    def for_listing(cls, *, only_passing: bool) -> HealthFilter:
         """Return the filter of a list that shows the status of each instance."""
         return cls.PASSING if only_passing else cls.ANY
 
     @classmethod
-    def for_dns(cls, *, only_passing: bool) -> "HealthFilter":
+    def for_dns(cls, *, only_passing: bool) -> HealthFilter:
         """Return the filter of DNS, whose clients see no status. Status judges services by it."""
         return cls.PASSING if only_passing else cls.USABLE
 

@@ -35,19 +35,19 @@ class Match:
 class Not(msgspec.Struct, frozen=True):
     """The negation of an expression."""
 
-    part: "Expression"
+    part: Expression
 
 
 class And(msgspec.Struct, frozen=True):
     """Expressions joined by `and`."""
 
-    parts: tuple["Expression", ...]
+    parts: tuple[Expression, ...]
 
 
 class Or(msgspec.Struct, frozen=True):
     """Expressions joined by `or`."""
 
-    parts: tuple["Expression", ...]
+    parts: tuple[Expression, ...]
 
 
 Expression = Match | Not | And | Or

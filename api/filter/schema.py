@@ -30,12 +30,12 @@ class Field(msgspec.Struct, frozen=True):
     """A field, with its nested fields."""
 
     kind: FieldKind
-    fields: "Schema" = msgspec.field(default_factory=dict)
+    fields: Schema = msgspec.field(default_factory=dict)
     """The fields of a struct, or of each struct in a list."""
-    value: "Field | None" = None
+    value: Field | None = None
     """The type of a map's values."""
 
-    def find(self, name: str) -> "Field | None":
+    def find(self, name: str) -> Field | None:
         """Return the nested field with this name, or None."""
         return self.value if self.kind is FieldKind.MAP else self.fields.get(name)
 

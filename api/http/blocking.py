@@ -8,7 +8,7 @@ import random
 from collections.abc import Hashable, Sequence
 from functools import partial
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -33,8 +33,6 @@ Consul waits the full time, because its indexes are cluster-wide. Here the index
 at about the same time, and changes made before the client switched nodes would go unnoticed for minutes. Responding at
 once is no better: a client that watches one result with the index of another would spin.
 """
-
-T = TypeVar("T")
 
 
 def require_sync(request: Request, catalog: CatalogView) -> None:
@@ -132,7 +130,7 @@ def require_delay(request: Request, delay_s: float) -> None:
         raise MustWait(partial(trio.sleep, delay_s), inf)
 
 
-def build_with_backoff(
+def build_with_backoff[T](
     request: Request, backoff: Backoff, key: Hashable, version: object, wait_s: float, steps: Steps[T]
 ) -> Steps[T]:
     """Build a version of a result, after a delay if the previous version was expensive.

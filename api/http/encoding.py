@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from io import BytesIO
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -12,7 +12,7 @@ from shoal.node.runtime.scheduler import Steps
 PRETTY_INDENT: Final = 4
 
 
-Keep: TypeAlias = Callable[[Mapping[str, Any]], bool]
+type Keep = Callable[[Mapping[str, Any]], bool]
 
 
 class JsonList(msgspec.Struct, frozen=True):
@@ -29,7 +29,7 @@ class JsonObject(msgspec.Struct, frozen=True):
     keep: Keep | None = None
 
     @classmethod
-    def of(cls, response_type: type, **fields: object) -> "JsonObject":
+    def of(cls, response_type: type, **fields: object) -> JsonObject:
         """Return an object with exactly the fields of a TypedDict. Its values may be lazy lists and objects."""
         return cls([(name, fields[name]) for name in response_type.__annotations__])
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Mu
 from contextlib import contextmanager
 from enum import Enum, auto
 from time import perf_counter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
 import trio
@@ -15,7 +15,6 @@ from shoal.protocol.catalog.duration import SECOND, parse_duration
 from shoal.protocol.catalog.fields import is_unicode, replace_surrogates
 from shoal.protocol.error import InvalidRequest
 
-T = TypeVar("T")
 Scope = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Any]]
 Send = Callable[[Any], Awaitable[None]]
@@ -83,7 +82,7 @@ def parse_go_seconds(text: str) -> float:
     return parse_duration(text) / SECOND
 
 
-def parse_field(name: str, parse: Callable[[str], T], text: str, message: str = "") -> T:
+def parse_field[T](name: str, parse: Callable[[str], T], text: str, message: str = "") -> T:
     """Parse a value from a request. A `ValueError` becomes `InvalidRequest`, with `message` if the dialect has one."""
     try:
         return parse(text)
@@ -111,7 +110,7 @@ class QueryParameters:
         self._dropped = dropped
 
     @classmethod
-    def parse(cls, raw: bytes) -> "QueryParameters":
+    def parse(cls, raw: bytes) -> QueryParameters:
         """Parse a query string. A pair with an invalid escape is dropped, as in Go.
 
         Raises:
@@ -171,7 +170,7 @@ class QueryParameters:
         """Like `flag`, but a parameter without a value is true, as in Consul."""
         return self.read(name, parse_bool, name in self._values, message)
 
-    def read(self, name: str, parse: Callable[[str], T], default: T, message: str = "") -> T:
+    def read[T](self, name: str, parse: Callable[[str], T], default: T, message: str = "") -> T:
         """Return the result of `parse_field`, or `default` if the parameter is missing or empty."""
         text = self.first(name)
         return parse_field(name, parse, text, message) if text else default
@@ -258,7 +257,7 @@ class Request:
         """Whether details must be left out, because `--loopback-reads` or `Remote.REDACTED` admitted it."""
         self._parsed: dict[object, Any] = {}
 
-    def repeat(self) -> "Request":
+    def repeat(self) -> Request:
         """Return a new request with the same head, sharing what has been parsed."""
         again = Request(self.scope)
         again.rule = self.rule

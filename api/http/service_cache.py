@@ -16,7 +16,7 @@ responses share an LRU cache of a fixed size.
 """
 
 from collections.abc import Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 import trio
@@ -31,8 +31,6 @@ minute."""
 QUERY_SIZE_MAX: Final = 256
 """A key grows with the query, so a longer one gets no slot. Traefik's has about 100 bytes."""
 
-T = TypeVar("T")
-
 
 class Slot(msgspec.Struct, frozen=True):
     """The slot that a response may take."""
@@ -46,7 +44,7 @@ class Slot(msgspec.Struct, frozen=True):
     """Whether the response has all instances. That must be so for only one key per slot."""
 
 
-class _Entry(msgspec.Struct, Generic[T]):
+class _Entry[T](msgspec.Struct):
     key: Hashable
     value: T
     size: int
@@ -58,7 +56,7 @@ def may_take_slot(request: Request, *, is_pretty: bool) -> bool:
     return not is_pretty and len(request.raw_query) <= QUERY_SIZE_MAX
 
 
-class ServiceCache(Generic[T]):
+class ServiceCache[T]:
     """Holds the latest value of each key. It may be outdated, which the caller must check."""
 
     def __init__(self, catalog: CatalogView) -> None:

@@ -40,7 +40,7 @@ class RequestValidator:
     """Validates the target and the sender of one listener's requests."""
 
     def __init__(
-        self, allowed_hosts: Iterable[str], cleaner: "PathCleaner", is_own_name: Callable[[str], bool] = lambda _: False
+        self, allowed_hosts: Iterable[str], cleaner: PathCleaner, is_own_name: Callable[[str], bool] = lambda _: False
     ) -> None:
         """Set up the validator.
 

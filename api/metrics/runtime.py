@@ -86,7 +86,7 @@ def _memory() -> tuple[int, int]:
     """Return the resident and total bytes. Without /proc, the peak resident size stands in for both."""
     try:
         mapped, resident = map(int, _STATM.read_text().split()[:2])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * _PEAK_UNIT
         return peak, peak
     page = resource.getpagesize()

@@ -61,7 +61,7 @@ class Subscription(msgspec.Struct, frozen=True):
     region: str
 
     @classmethod
-    def read(cls, query: QueryParameters) -> "Subscription":
+    def read(cls, query: QueryParameters) -> Subscription:
         """Read the parameters.
 
         Raises:

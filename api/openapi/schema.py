@@ -22,8 +22,6 @@ def build_schemas(types: Iterable[Any]) -> tuple[list[Schema], dict[str, Schema]
     for one in types:
         _collect(one, classes)
     for name, component in components.items():
-        if "description" in component:  # only Python 3.13 and later dedent docstrings
-            component["description"] = inspect.cleandoc(component["description"])
         if "properties" in component:
             _describe(component, _field_docs(classes[name].__module__, name))
     return list(schemas), dict(sorted(components.items()))

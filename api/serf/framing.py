@@ -11,7 +11,7 @@ ignored, and a missing or nil field has its zero value.
 from collections.abc import Mapping
 from itertools import count
 from math import isfinite
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import msgpack
 
@@ -32,10 +32,8 @@ FEED_SIZE_MAX: Final = 1 << 14
 _MAP_TYPES: Final = frozenset((*range(0x80, 0x90), 0xDE, 0xDF))
 """The first byte of a msgpack map."""
 
-Record: TypeAlias = Mapping[str, object]
+type Record = Mapping[str, object]
 """The body of a response. It must not have the key `Seq`, by which some clients recognize a header."""
-
-T = TypeVar("T")
 
 
 def encode_response(seq: int, body: Record | None = None, error: str = "") -> bytes:
@@ -77,7 +75,7 @@ class Fields:
             return self._get(key, bytes)
         try:
             return bytes(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise MalformedMessage(f"{key} is an array of something other than bytes") from None
 
     def text(self, key: str) -> str:
@@ -92,7 +90,7 @@ class Fields:
         """Return a map from strings to strings."""
         return {_text(key, name): _text(key, value) for name, value in self._get(key, dict).items()}
 
-    def _get(self, key: str, kind: type[T]) -> T:
+    def _get[T](self, key: str, kind: type[T]) -> T:
         return _expect(key, self._fields.get(key.encode()), kind)
 
 
@@ -177,7 +175,7 @@ def _decode(data: bytearray) -> object:
     )
 
 
-def _expect(what: str, value: object, kind: type[T]) -> T:
+def _expect[T](what: str, value: object, kind: type[T]) -> T:
     if value is None:
         return kind()
     if type(value) is not kind:

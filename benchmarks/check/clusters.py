@@ -29,7 +29,7 @@ def read_clusters(file: Path) -> Baseline:
         machine = dict(data["machine"])
     except OSError as error:
         raise BadBaseline(f"{file} cannot be read: {error.strerror}.") from None
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         raise BadBaseline(f"{file} is not the output of `compare --json` or `scale --json`.") from None
     if not ratios:
         need = "two cluster sizes or a crash measurement" if grown else "another product and the idle or kill stage"

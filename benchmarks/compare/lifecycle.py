@@ -96,7 +96,7 @@ class ComparisonScale:
             starved_pause_s=2.5,
         )
 
-    def with_idle(self, rest_s: float | None, idle_s: float | None) -> "ComparisonScale":
+    def with_idle(self, rest_s: float | None, idle_s: float | None) -> ComparisonScale:
         """Return a copy with the settling time and idle window overridden, if given."""
         return replace(
             self,

@@ -52,7 +52,7 @@ class Api:
             self._connection.request(method, path, None if body is None else json.dumps(body).encode())
             response = self._connection.getresponse()
             return Reply(response.status, response.read(), int(response.getheader("X-Consul-Index", "0")))
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             self._connection.close()
             return Reply(0, b"", 0)
 

@@ -47,12 +47,12 @@ class AlarmScale:
     """The pause before a load, and after it to catch delayed effects."""
 
     @classmethod
-    def full(cls, alarm_s: float) -> "AlarmScale":
+    def full(cls, alarm_s: float) -> AlarmScale:
         """Return the scale of the published figures."""
         return cls(4, 256, 200, alarm_s, 15.0)
 
     @classmethod
-    def tiny(cls, alarm_s: float) -> "AlarmScale":
+    def tiny(cls, alarm_s: float) -> AlarmScale:
         """Return the scale of a smoke test."""
         return cls(2, 8, 4, alarm_s, 1.5)
 

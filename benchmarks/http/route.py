@@ -38,13 +38,13 @@ class RouteScale:
     """Seconds of load per route, number of connections, side and round; wrk takes whole ones."""
 
     @classmethod
-    def full(cls) -> "RouteScale":
+    def full(cls) -> RouteScale:
         """Return the scale of the published figures."""
         small = tuple(Route(path, 100) for path in (MEMBERS, "/v1/agent/health", "/v1/agent/self"))
         return cls((small[0], Route(MEMBERS, 1_000), *small[1:]), (1, 16, 256), 5, 2.0)
 
     @classmethod
-    def tiny(cls) -> "RouteScale":
+    def tiny(cls) -> RouteScale:
         """Return the scale of a smoke test."""
         return cls((Route(MEMBERS, 10), Route("/v1/agent/health", 10)), (1, 4), 1, 0.3)
 

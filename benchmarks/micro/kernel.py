@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 from time import thread_time
-from typing import TypeVar
 
 from shoal.benchmarks.figure import Figure, figure
 from shoal.benchmarks.micro.material import Author, make_authors, make_keyring
@@ -21,8 +20,6 @@ SEED = 20_260
 Call = Callable[[], object]
 Calls = Callable[[int], list[Call]]
 """Builds the given number of calls, to be made once each and in order. Building them is not measured."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +45,7 @@ def again(call: Call) -> Calls:
     return lambda count: [call] * count
 
 
-def each(make: Callable[[], T], call: Callable[[T], object]) -> Calls:
+def each[T](make: Callable[[], T], call: Callable[[T], object]) -> Calls:
     """Pass a fresh input to each call."""
     return lambda count: [partial(call, make()) for _ in range(count)]
 

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from shoal.protocol.address import Address
 from shoal.protocol.security.identity import Identity, StatementSigner
@@ -27,8 +26,6 @@ TAGS = {"dc": "dc1", "region": "global"}
 """Included in every node's record."""
 
 Entropy = Callable[[int], bytes]
-
-S = TypeVar("S", bound=Statement)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +89,7 @@ def make_authors(keyring: Keyring, count: int, entropy: Entropy = os.urandom) ->
     return [make_author(keyring, index, entropy) for index in range(count)]
 
 
-def read_as(kind: type[S], raw: bytes) -> S:
+def read_as[S: Statement](kind: type[S], raw: bytes) -> S:
     """Decode a statement of the expected type.
 
     Raises:

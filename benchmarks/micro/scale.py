@@ -8,14 +8,11 @@ import gc
 from collections.abc import Callable
 from dataclasses import dataclass
 from time import thread_time
-from typing import TypeVar
 
 from shoal.benchmarks.figure import Figure, figure
 
 EACH_COUNT = 16
 """Calls per sample when each call needs a fresh input."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +39,12 @@ class Scale:
     """Seconds of load per route and round."""
 
     @classmethod
-    def full(cls) -> "Scale":
+    def full(cls) -> Scale:
         """Return the sizes used for published figures."""
         return cls(15, 0.02, 300, (1_000, 10_000), 60.0, 20, 15.0, 30.0, (20, 50), 5, 3.0)
 
     @classmethod
-    def tiny(cls) -> "Scale":
+    def tiny(cls) -> Scale:
         """Return the sizes for a smoke test of a few seconds. Its figures are meaningless."""
         return cls(3, 0.0005, 4, (60, 120), 1.0, 3, 0.5, 2.5, (3,), 1, 0.4)
 
@@ -82,7 +79,7 @@ def _time_batch(call: Callable[[], object], count: int) -> float:
     return thread_time() - began
 
 
-def time_each(name: str, make: Callable[[], T], call: Callable[[T], object], scale: Scale) -> Figure:
+def time_each[T](name: str, make: Callable[[], T], call: Callable[[T], object], scale: Scale) -> Figure:
     """Return the CPU microseconds of a call that consumes an object from `make`, which is not timed."""
     call(make())
     samples = []

@@ -79,7 +79,7 @@ def read_run(file: Path) -> tuple[str, PartResult]:
         if output["failures"]:
             raise InvalidRequest(f"{file} is from a run that failed: {'; '.join(output['failures'])}")
         return name, PARTS[name].to_result(output, Machine(**output["machine"]), is_tiny=False)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise InvalidRequest(f"{file} is not the output of `discovery --agents N --json`") from None
 
 

@@ -94,7 +94,7 @@ def command(
     return code
 
 
-def _measure(source: Source, nodes: int, extent: Extent) -> Generator[Point, None, None]:
+def _measure(source: Source, nodes: int, extent: Extent) -> Generator[Point]:
     """Yield the points for one size. If the cluster does not fit or fails, report the reason and stop."""
     progress = Progress(f"{nodes:,} {'processes' if source == 'real' else 'simulated nodes'}")
     need_mib = real_need_mib(nodes) if source == "real" else simulated_need_mib(nodes)

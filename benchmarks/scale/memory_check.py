@@ -34,7 +34,7 @@ def free_memory_mib() -> float | None:
     """Return the memory available under the system and cgroup limits, or None if it is unknown."""
     try:
         free = decode_available_mib(_MEMINFO.read_text())
-    except (OSError, LookupError):
+    except OSError, LookupError:
         return None
     return min([free, *_group_room_mib()])
 
@@ -57,5 +57,5 @@ def _group_room_mib() -> list[float]:
         limit = (_GROUP / "memory.max").read_text().strip()
         used = int((_GROUP / "memory.current").read_text())
         return [] if limit == "max" else [(int(limit) - used) / 2**20]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []  # this process is not in a v2 cgroup

@@ -26,12 +26,12 @@ class Extent:
     """Capped so that at least half of the members survive."""
 
     @classmethod
-    def full(cls) -> "Extent":
+    def full(cls) -> Extent:
         """Return the sizes used for published figures."""
         return cls(60.0, 30.0, 5, 3)
 
     @classmethod
-    def tiny(cls) -> "Extent":
+    def tiny(cls) -> Extent:
         """Return the sizes for a 30-second smoke test. Its figures are meaningless."""
         return cls(0.5, 2.5, 1, 1)
 
@@ -42,7 +42,7 @@ class Extent:
 
 Found = tuple[str, Figure]
 """A curve's key and one measurement."""
-Founds = Generator[Found, None, None]
+Founds = Generator[Found]
 """Yields measurements as they are made. Closing the generator stops its processes."""
 Formula = Callable[[int, Settings], float]
 
@@ -61,7 +61,7 @@ class Curve:
     falls: bool = False
     """Without a formula, whether the expected value falls as 1/n or stays constant."""
 
-    def expected(self, nodes: int, least: "Point | None") -> float:
+    def expected(self, nodes: int, least: Point | None) -> float:
         """Return the formula's value at a size; `least` is the measured point of the smallest size."""
         if self.formula is not None:
             return self.formula(nodes, SETTINGS)

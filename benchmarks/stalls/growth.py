@@ -37,7 +37,7 @@ class Growth:
     """Returns the whole value, with that many units in the part."""
     sizes: tuple[int, ...] = COUNTS
 
-    def inside(self, name: str, wrap: Callable[[Any], Any]) -> "Growth":
+    def inside(self, name: str, wrap: Callable[[Any], Any]) -> Growth:
         """Return the same growth for the container that `wrap` builds."""
         return Growth(f"{name}.{self.part}".rstrip("."), self.shape, lambda count: wrap(self.build(count)), self.sizes)
 

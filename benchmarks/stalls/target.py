@@ -110,7 +110,7 @@ class Target:
                 if listener == RPC:
                     return self._exchange_rpc(connection, request)
                 return self._exchange_http(connection, request)
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 return "closed", 0
 
     def _exchange_http(self, connection: socket.socket, request: bytes) -> tuple[str, int]:

@@ -42,7 +42,7 @@ async def _fetch(address: Address) -> bytes:
     try:
         async with await connect(address, LOOKUP_TIMEOUT_S) as stream:
             return await _get(stream, address)
-    except (HttpError, trio.BrokenResourceError):
+    except HttpError, trio.BrokenResourceError:
         async with await wrap_tls(await connect(address, LOOKUP_TIMEOUT_S), address.host, skip_verify=True) as tls:
             return await _get(tls, address)
 

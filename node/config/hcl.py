@@ -5,8 +5,7 @@ docstrings, which `python -OO` removes. Parsers of HCL 2 reject what is common i
 and commas in a block.
 
 Every repeated group in a pattern is possessive. Otherwise the regular expression engine would store a backtracking
-point for each repetition, which takes hundreds of times the size of the text. The group is atomic too, because
-Python before 3.11.5 otherwise keeps the characters that a failed repetition has consumed.
+point for each repetition, which takes hundreds of times the size of the text.
 """
 
 import re

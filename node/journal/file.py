@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -27,8 +26,6 @@ from shoal.node.process.crash import describe_crash
 from shoal.node.runtime.host import run_in_thread, wall_time
 from shoal.node.storage.error import FREE_SIZE_MIN, StoreError, store_errors
 from shoal.node.storage.schema import BUSY_TIMEOUT_S, disconnect, remove_database
-
-T = TypeVar("T")
 
 EXAMINE_EVERY_S = 600.0
 """How often an error that keeps recurring causes the whole file to be read."""
@@ -61,7 +58,7 @@ class JournalFile:
         self._limiter = trio.CapacityLimiter(1)
         inherited.abandon_in_children(self)
 
-    async def transact(self, work: Callable[[Tables], T]) -> T:
+    async def transact[T](self, work: Callable[[Tables], T]) -> T:
         """Run a transaction. If the file is damaged, set it aside and run the transaction on a new one.
 
         Raises:
@@ -92,7 +89,7 @@ class JournalFile:
             os.utime(self.path)
         return shutil.disk_usage(self.path.parent).free < FREE_SIZE_MIN
 
-    def _transact(self, work: Callable[[Tables], T]) -> T:
+    def _transact[T](self, work: Callable[[Tables], T]) -> T:
         with self._lock, store_errors(self.path):
             try:
                 return self._attempt(work)
@@ -126,7 +123,7 @@ class JournalFile:
         gap = Entry(AGENT, self._whole_since, "journal-gap", self._node_name, text, until=self._whole_since)
         self._attempt(lambda tables: tables.add([gap]))
 
-    def _attempt(self, work: Callable[[Tables], T]) -> T:
+    def _attempt[T](self, work: Callable[[Tables], T]) -> T:
         with self._connect() as connection:
             tables = Tables(connection, self._serials)
             (version,) = connection.execute("PRAGMA user_version").fetchone()

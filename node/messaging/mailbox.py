@@ -3,14 +3,12 @@
 from collections import deque
 from collections.abc import AsyncIterator
 from copy import copy
-from typing import Self, TypeVar
+from typing import Self
 
 import trio
 
-T = TypeVar("T")
 
-
-class Mailbox(AsyncIterator[T]):
+class Mailbox[T](AsyncIterator[T]):
     """An async iterator that is safe to cancel. Each item goes to one reader, and the owner enforces the limit.
 
     Unlike a memory channel, it lets its owner inspect and remove the items that are waiting.

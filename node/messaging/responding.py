@@ -30,7 +30,7 @@ class PendingQuery:
         ltime: The query's Lamport time.
     """
 
-    def __init__(self, owner: "Responders", id: int, received: QueryReceived, siblings: list["PendingQuery"]) -> None:
+    def __init__(self, owner: Responders, id: int, received: QueryReceived, siblings: list[PendingQuery]) -> None:
         self.id = id
         self.name = received.name
         self.payload = received.payload
@@ -77,7 +77,7 @@ class PendingQuery:
 class Responder(Mailbox[PendingQuery]):
     """An async iterator of queries. Closing it, or leaving its `with` block, declines those that are still open."""
 
-    def __init__(self, owner: "Responders", name: str | None) -> None:
+    def __init__(self, owner: Responders, name: str | None) -> None:
         super().__init__()
         self.name = name
         self.pending: dict[int, PendingQuery] = {}

@@ -15,7 +15,7 @@ import socket
 import threading
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 from weakref import ref
 
 WAIT_S: Final = 5.0
@@ -41,14 +41,12 @@ class ForkAware(Protocol):
         """Drop the resource in the child, without any effect on the parent."""
 
 
-D = TypeVar("D", bound=HasDescriptor)
-
 _descriptors: set[ref[HasDescriptor]] = set()
 _resources: set[ref[ForkAware]] = set()
 """Plain sets of weak references: unlike a WeakSet, they can be copied while another thread adds to them."""
 
 
-def close_in_children(owner: D) -> D:
+def close_in_children[D: HasDescriptor](owner: D) -> D:
     """Register the owner of a descriptor for as long as it exists, and return it."""
     _descriptors.add(ref(owner, _descriptors.discard))
     return owner

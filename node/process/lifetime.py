@@ -15,16 +15,12 @@ from contextlib import contextmanager
 from copy import copy
 from enum import Enum, auto
 from functools import wraps
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, Self, TypeVar
+from typing import Any, Concatenate, Final, Protocol, Self
 
 import trio
 
 from shoal.node.process.crash import describe_crash, log_crash
 from shoal.protocol.error import lone_error
-
-T = TypeVar("T")
-H = TypeVar("H", bound="_HasLifetime")
-P = ParamSpec("P")
 
 STOPPED: Final = "the node has stopped"
 
@@ -190,7 +186,7 @@ class Lifetime:
         if scope.cancelled_caught:
             raise self.closed_error()
 
-    def guard(self, function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    def guard[**P, T](self, function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """Return an async function that runs in `call`."""
 
         @wraps(function)
@@ -224,7 +220,7 @@ class _HasLifetime(Protocol):
     _lifetime: Lifetime
 
 
-def while_open(
+def while_open[H: _HasLifetime, **P, T](
     method: Callable[Concatenate[H, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[H, P], Coroutine[Any, Any, T]]:
     """Run an async method in `Lifetime.call`. Its object must have a `_lifetime`."""
@@ -237,7 +233,7 @@ def while_open(
     return guarded
 
 
-class UntilClosed(AsyncIterator[T]):
+class UntilClosed[T](AsyncIterator[T]):
     """Yields the items of another async iterator, until that ends or the node closes."""
 
     def __init__(self, lifetime: Lifetime, items: AsyncIterator[T]) -> None:

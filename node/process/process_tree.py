@@ -29,7 +29,7 @@ class ProcessTree:
         """Kill a group's leader, which must not have been reaped, and all of its descendants. Blocks."""
         try:
             import psutil  # most agents never need it
-        except (ImportError, OSError):  # no file descriptor is free
+        except ImportError, OSError:  # no file descriptor is free
             kill_group(pid)
             return
 

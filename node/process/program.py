@@ -100,7 +100,7 @@ async def _start(args: Sequence[str], **options: Any) -> trio.Process:
     """Start a program in a new session. Raises `NoThread` at the limit of tasks, and other errors as `Popen` does."""
     try:
         return await trio.lowlevel.open_process(list(args), start_new_session=True, **options)
-    except (RuntimeError, BlockingIOError):  # from the thread in which Trio forks, and from the fork
+    except RuntimeError, BlockingIOError:  # from the thread in which Trio forks, and from the fork
         raise NoThread from None
 
 

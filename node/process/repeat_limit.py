@@ -61,7 +61,7 @@ class RepeatLimit(logging.Filter):
         try:
             text = record.getMessage()
             now = self._clock()
-        except (TypeError, ValueError):  # the arguments do not match the format; the handler reports that
+        except TypeError, ValueError:  # the arguments do not match the format; the handler reports that
             return True
         with self._lock:
             template = record.name, record.levelno, str(record.msg)

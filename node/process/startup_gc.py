@@ -7,7 +7,7 @@ An embedded node never pauses it, because the collector belongs to the program.
 import gc
 
 YOUNG_OBJECTS_MAX = 5_000
-"""Net allocations between two collections. With Python 3.11's 700, loading a large catalog causes many full ones."""
+"""Net allocations between two collections. Above Python's default, so that loading a large catalog causes fewer."""
 
 
 def resume_gc() -> None:

@@ -28,7 +28,7 @@ def is_journal(stream: TextIO | None) -> bool:
     """Return whether a stream is connected to journald. $JOURNAL_STREAM alone may be inherited, so it is compared."""
     try:
         status = None if stream is None else os.fstat(stream.fileno())
-    except (OSError, ValueError):  # closed, or in memory
+    except OSError, ValueError:  # closed, or in memory
         return False
     return status is not None and os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 

@@ -16,16 +16,13 @@ own end: a newer version such as a tombstone, or a rule that every node applies 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from shoal.node.records.ranking import Placement, ring_position
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.bounded import discard_from
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.ulid import MemberId
-
-K = TypeVar("K")
-R = TypeVar("R")
 
 CARRIERS: Final = 2
 """With two, a node that joins while one carrier is being replaced still receives the record in its first sync."""
@@ -38,7 +35,7 @@ class Save(Protocol):
         """Queue the row. One that is not urgent waits up to a minute to share another write."""
 
 
-class RecordStore(ABC, Generic[K, R]):
+class RecordStore[K, R](ABC):
     """A subclass defines a kind: its encoding, the order of its versions, and who carries it."""
 
     def __init__(self) -> None:
@@ -90,7 +87,7 @@ class RecordStore(ABC, Generic[K, R]):
         """Return the metadata that this node publishes with a record."""
         return b""
 
-    def _handle_replaced(self, key: K, before: R | None, after: R | None) -> None:
+    def _handle_replaced(self, key: K, before: R | None, after: R | None) -> None:  # noqa: B027
         """Update the kind's indexes and readers."""
 
     # --- records --------------------------------------------------------------------------------
@@ -181,7 +178,7 @@ class RecordStore(ABC, Generic[K, R]):
         return tuple(self._keys.get(owner, ()))
 
 
-class PlainStore(RecordStore[bytes, R]):
+class PlainStore[R](RecordStore[bytes, R]):
     """A kind whose keys are those of its facts."""
 
     prefix: bytes

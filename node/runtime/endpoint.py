@@ -91,7 +91,7 @@ class Endpoint:
         self._sockets = sockets
 
     @classmethod
-    def of(cls, bound: socket, requested: Address | None = None) -> "Endpoint":
+    def of(cls, bound: socket, requested: Address | None = None) -> Endpoint:
         """Wrap a socket that this process has bound. `requested` supplies the zone."""
         address = Address(*bound.getsockname()[:2]) if requested is None else bound_address(bound, requested)
         return cls(address, [bound])

@@ -5,12 +5,10 @@ of every canceled function alive until a full collection. The collector counts o
 large buffers can pile up before then.
 
 A traceback can also include frames that are only suspended, because the context of a cancellation is whatever the
-canceling task was handling. Before Python 3.13, clearing such a frame closes its coroutine, which crashes Trio.
+canceling task was handling. `clear_frames` leaves those alone.
 """
 
-import gc
-from contextlib import suppress
-from traceback import walk_tb
+from traceback import clear_frames
 from types import TracebackType
 
 import trio
@@ -31,15 +29,7 @@ class ClearedFrames:
                 continue
             seen.add(id(error))
             if isinstance(error, trio.Cancelled | BaseExceptionGroup):
-                _clear_finished(error.__traceback__)
+                clear_frames(error.__traceback__)
             pending.append(error.__context__)
             if isinstance(error, BaseExceptionGroup):
                 pending.extend(error.exceptions)
-
-
-def _clear_finished(traceback: TracebackType | None) -> None:
-    """CPython's collector tracks a frame object only once its function has ended and the object owns the variables."""
-    for frame, _ in walk_tb(traceback):
-        if gc.is_tracked(frame):
-            with suppress(RuntimeError):  # later versions refuse to clear a frame that is still in use
-                frame.clear()

@@ -26,15 +26,13 @@ from contextvars import ContextVar
 from functools import cached_property
 from pathlib import Path
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING, TypeVar, TypeVarTuple
+from typing import TYPE_CHECKING
 
 from shoal.node.runtime.shortage import NO_THREADS, NoThread
 
 if TYPE_CHECKING:
     import trio  # imported on use: commands read the clock too, and start faster without Trio
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 _UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Both include the time that the machine was suspended, the first on Linux and the second on macOS."""
@@ -76,7 +74,7 @@ class Host:
         del seeded
         return SystemRandom()
 
-    async def run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
+    async def run_in_thread[T](self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
         """Run blocking work in a worker thread. Once it has begun, it cannot be canceled."""
         return await prefer_thread(work, limiter)
 
@@ -127,12 +125,14 @@ def new_rng() -> Random:
     return Random(int.from_bytes(random_bytes(16), "big"))
 
 
-async def run_in_thread(work: Callable[[*Ts], T], *arguments: *Ts, limiter: trio.CapacityLimiter | None = None) -> T:
+async def run_in_thread[T, *Ts](
+    work: Callable[[*Ts], T], *arguments: *Ts, limiter: trio.CapacityLimiter | None = None
+) -> T:
     """Like `trio.to_thread.run_sync`, on the current host. Without a thread, the event loop does the work."""
     return await current_host().run_in_thread(lambda: work(*arguments), limiter)
 
 
-async def prefer_thread(
+async def prefer_thread[T](
     work: Callable[[], T], limiter: trio.CapacityLimiter | None = None, *, abandon_on_cancel: bool = False
 ) -> T:
     """Run work in a thread of the real machine, or on the event loop if none can be started."""
@@ -147,7 +147,7 @@ async def prefer_thread(
         return work()
 
 
-async def require_thread(
+async def require_thread[T](
     work: Callable[[], T], limiter: trio.CapacityLimiter | None = None, *, abandon_on_cancel: bool = False
 ) -> T:
     """Run work in a thread of the real machine.

@@ -42,7 +42,7 @@ def _load_copy() -> ModuleType:
         for part in ("_connection", "_events", "_state", "_util"):
             module = import_module(f"{_COPY}.{part}")
             vars(package).update({name: getattr(module, name) for name in module.__all__})
-    except (ImportError, AttributeError):  # a release with another layout, or a frozen program
+    except ImportError, AttributeError:  # a release with another layout, or a frozen program
         return import_module("h11")
     use_linear_patterns(package)
     return package

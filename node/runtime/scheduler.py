@@ -30,7 +30,7 @@ from contextvars import ContextVar
 from math import inf
 from time import thread_time
 from types import GeneratorType
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, cast
 
 import msgspec
 import trio
@@ -57,10 +57,8 @@ BACKOFF_KEYS_MAX: Final = 256
 SORT_BATCH: Final = 1_024
 """Entries sorted in one step: a few milliseconds if the key is a hash or a distance."""
 
-T = TypeVar("T")
-A = TypeVar("A")
 
-Steps: TypeAlias = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """A job that returns a `T`. Each step handles one entry or one node's entries, or scans the members cheaply.
 
 The node's state can change at every `yield`. Read a result's index before the first step, and read values that must be
@@ -68,7 +66,7 @@ consistent with each other in the same step.
 """
 
 
-Trigger: TypeAlias = Callable[[], Awaitable[object]]
+type Trigger = Callable[[], Awaitable[object]]
 """Returns when something has happened, such as a client's disconnect."""
 
 
@@ -146,7 +144,7 @@ class _Scheduler(trio.abc.Instrument):
             return not (self.is_over_budget() and self._has_head_run)
         return may_overtake and not self.is_over_budget()
 
-    async def run_job(self, start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger) -> T:
+    async def run_job[A, T](self, start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger) -> T:
         now = self._now()
         if self._is_draining or now < self._debt_repaid_at - DEBT_ALLOWED_S:
             job = _QueuedJob(start, argument)
@@ -199,7 +197,7 @@ class _Scheduler(trio.abc.Instrument):
                 job.done.set()
         self._is_draining = False
 
-    def _run_slice(self, began: float, start: Callable[[A], T | Steps[T]], argument: A) -> T | Steps[T]:
+    def _run_slice[A, T](self, began: float, start: Callable[[A], T | Steps[T]], argument: A) -> T | Steps[T]:
         """Run at least one step. Return the job's result, or the job if it has not finished."""
         now = self._now
         began_cpu_s = self._cpu_time()
@@ -250,7 +248,9 @@ async def wait_for_backlog() -> None:
     await (_current.get() or _install()).wait_for_budget(may_overtake=False)
 
 
-def run_job(start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger = trio.sleep_forever) -> Awaitable[T]:
+def run_job[A, T](
+    start: Callable[[A], T | Steps[T]], argument: A, abandon: Trigger = trio.sleep_forever
+) -> Awaitable[T]:
     """Call `start(argument)` once jobs may run, and return its result. If it returns steps, run them to the end.
 
     Raises:
@@ -286,7 +286,7 @@ class Backoff:
         built, until = self._expensive.get(key, (version, 0.0))
         return 0.0 if built == version else until - trio.current_time()
 
-    def measure(self, key: Hashable, version: object, steps: Steps[T]) -> Steps[T]:
+    def measure[T](self, key: Hashable, version: object, steps: Steps[T]) -> Steps[T]:
         """Run the steps as part of a job, and extend the key's backoff if they were expensive."""
         scheduler = _current.get() or _install()
         began = scheduler.job_time()
@@ -300,7 +300,7 @@ class Backoff:
         return result
 
 
-def gather(items: Iterable[T], keep: Callable[[T], object] | None = None) -> Steps[list[T]]:
+def gather[T](items: Iterable[T], keep: Callable[[T], object] | None = None) -> Steps[list[T]]:
     """Collect the items that `keep` selects, one per step."""
     kept: list[T] = []
     for item in items:
@@ -310,7 +310,7 @@ def gather(items: Iterable[T], keep: Callable[[T], object] | None = None) -> Ste
     return kept
 
 
-def sort(items: Sequence[T], key: Callable[[T], Any] | None = None) -> Steps[list[T]]:
+def sort[T](items: Sequence[T], key: Callable[[T], Any] | None = None) -> Steps[list[T]]:
     """Like `sorted`, in steps."""
     runs: list[list[Any]] = []
     for begin in range(0, len(items), SORT_BATCH):

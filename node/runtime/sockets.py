@@ -7,11 +7,8 @@ import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import TypeVar
 
 from shoal.protocol.address import Address
-
-T = TypeVar("T")
 
 BACKLOG = 256
 """Connections that the kernel queues until they are accepted."""
@@ -58,7 +55,7 @@ def is_dual_stack(address: Address) -> bool:
     return ip.version == 6 and ip.is_unspecified
 
 
-def bind_dual_stack(address: Address, bind: Callable[[bool], T]) -> T:
+def bind_dual_stack[T](address: Address, bind: Callable[[bool], T]) -> T:
     """Return `bind(ipv6_only)`, preferring both IP versions on `::`.
 
     If the port is taken for IPv4 alone, as port 53 is by a local stub resolver, log a warning and settle for IPv6.
@@ -158,7 +155,7 @@ def describe_bind_error(error: OSError, address: Address, what: str) -> str:
 
 
 def tls_context(*, is_server: bool = False, authorities: str | None = None) -> ssl.SSLContext:
-    """Return Python's default context, without the strict X.509 checks that Python 3.13 turns on.
+    """Return Python's default context, without its strict X.509 checks.
 
     Those checks reject a CA that has no key usage extension, which is what `openssl req -x509` creates. Go and curl
     accept it. `authorities` is PEM text that replaces the system's trusted certificates.

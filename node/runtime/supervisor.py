@@ -21,7 +21,7 @@ import traceback
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, TypeVar, TypeVarTuple
+from typing import Final
 
 import msgspec
 import trio
@@ -29,9 +29,6 @@ import trio
 from shoal.node.runtime.host import wall_time
 from shoal.node.runtime.shortage import find_shortage
 from shoal.protocol.error import lone_error
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 RESTART_MIN_S = 0.1
 RESTART_MAX_S = 60.0
@@ -85,7 +82,7 @@ class Supervisor:
         self._core_error: BaseException | None = None
         self._has_core_error = trio.Event()
 
-    def call(self, callback: Callable[[*Ts], object], *arguments: *Ts) -> bool:
+    def call[*Ts](self, callback: Callable[[*Ts], object], *arguments: *Ts) -> bool:
         """Call a function, and return whether it succeeded."""
         try:
             callback(*arguments)
@@ -94,11 +91,11 @@ class Supervisor:
             return False
         return True
 
-    def contain(self, module: str) -> "_Block":
+    def contain(self, module: str) -> _Block:
         """Return a context manager that contains errors. `module` is the caller's `__name__`."""
         return _Block(self, module)
 
-    async def supervise(self, task: Callable[[*Ts], Awaitable[T]], *arguments: *Ts) -> T:
+    async def supervise[T, *Ts](self, task: Callable[[*Ts], Awaitable[T]], *arguments: *Ts) -> T:
         """Run a task until it returns, and restart it after each error."""
         delay_s = RESTART_MIN_S
         while True:
@@ -110,7 +107,7 @@ class Supervisor:
             await trio.sleep(delay_s)
             delay_s = min(2 * delay_s, RESTART_MAX_S)
 
-    def start(self, nursery: trio.Nursery, task: Callable[[*Ts], Awaitable[object]], *arguments: *Ts) -> None:
+    def start[*Ts](self, nursery: trio.Nursery, task: Callable[[*Ts], Awaitable[object]], *arguments: *Ts) -> None:
         """Like `nursery.start_soon`, under `supervise`."""
         nursery.start_soon(partial(self.supervise, task, *arguments), name=task)
 

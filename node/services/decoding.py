@@ -2,17 +2,14 @@
 
 import logging
 from collections.abc import Callable
-from typing import TypeVar
 
 from shoal.node.runtime.supervisor import Supervisor
 from shoal.protocol.error import MalformedMessage
 
-T = TypeVar("T")
-
 _log = logging.getLogger("shoal.catalog")
 
 
-def try_decode(supervisor: Supervisor, data: bytes, decode: Callable[[bytes], T]) -> T | None:
+def try_decode[T](supervisor: Supervisor, data: bytes, decode: Callable[[bytes], T]) -> T | None:
     """Return a decoded value, or None if it is empty or malformed, or if the decoder has a bug."""
     if not data:
         return None

@@ -80,7 +80,7 @@ class TopicIndex:
         """The index of the latest change."""
         self._parts: dict[str, TopicIndex] = {}
 
-    def part(self, datacenter: str, includes: Callable[[str, Topic], bool]) -> "TopicIndex":
+    def part(self, datacenter: str, includes: Callable[[str, Topic], bool]) -> TopicIndex:
         """Return the part for a lowercase datacenter. `includes` tells whether a datacenter has a source."""
         if datacenter not in self._parts and len(self._parts) < PARTS_MAX:
 

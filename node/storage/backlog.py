@@ -6,16 +6,13 @@ queue has a file of its own, so that a release that does not know the queue leav
 
 import logging
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import msgspec
 
 from shoal.node.storage.file import draft_of, publish, sync_path, write_file
 
-T = TypeVar("T")
 
-
-class BacklogFile(msgspec.Struct, Generic[T], frozen=True):
+class BacklogFile[T](msgspec.Struct, frozen=True):
     """A JSON file in the data directory. Its methods block, and log a failure instead of raising it."""
 
     name: str

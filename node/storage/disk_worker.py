@@ -4,19 +4,17 @@ import contextvars
 import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 import trio
 
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.stall import DiskStalled, describe_stall, run_watched
 
-T = TypeVar("T")
-
 _log = logging.getLogger("shoal.state")
 
 
-class _Job(Generic[T]):
+class _Job[T]:
     def __init__(self) -> None:
         self.ended = trio.Event()
         """Set when the caller has its result. After a stall, that is before the work ends."""
@@ -35,7 +33,7 @@ class DiskWorker:
         self._awaited: dict[_Job[Any], None] = {}
         self._is_stalled = False
 
-    async def run(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run `work` after all earlier work, and return its result. Cancellation interrupts neither it nor the wait.
 
         Raises:
@@ -52,7 +50,7 @@ class DiskWorker:
             raise job.error
         return cast(T, job.result)
 
-    async def _run_job(self, work: Callable[[], Awaitable[T]], job: _Job[T]) -> None:
+    async def _run_job[T](self, work: Callable[[], Awaitable[T]], job: _Job[T]) -> None:
         with trio.CancelScope(shield=True):
             async with self.lock:
                 try:

@@ -130,7 +130,7 @@ class DirectoryLock:
         return self.descriptor
 
     @classmethod
-    def acquire(cls, directory: Path) -> "DirectoryLock":
+    def acquire(cls, directory: Path) -> DirectoryLock:
         """Lock a directory, and write this process's id to the lock file. Raise StoreError if it is in use."""
         path = directory / LOCK_FILE_NAME
         try:

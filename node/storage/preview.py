@@ -50,7 +50,7 @@ def _check_directory(data_dir: Path) -> None:
         try:
             nearest.lstat()
             break
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except PermissionError:
             return

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from typing import TypeVar
 
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
@@ -32,7 +31,6 @@ UNFINISHED_RESTORE = b"shoal restore has not finished\n"
 """The content of the identity file during a restore. No release starts with it; see `node.storage.backup`."""
 TOKEN_SIZE = 32
 """Random bytes of a token."""
-T = TypeVar("T")
 
 _ADMIN_TOKEN = re.compile(r"[A-Za-z0-9_-]{32,}")
 """Operators may supply their own token, as long as it is too long to guess."""
@@ -61,7 +59,7 @@ def read_secret(path: Path, size_max: int = SECRET_SIZE_MAX, *, check_owner: boo
     return data
 
 
-def parse_secret(
+def parse_secret[T](
     path: Path,
     parse: Callable[[bytes], T],
     prefix: str = "",

@@ -7,7 +7,7 @@ write runs in a task of its own, which fails the callers after `STALL_S`. The wr
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -19,8 +19,6 @@ STALL_S: Final = 10.0
 POLL_S: Final = 0.5
 """The steps in which that time is counted."""
 
-T = TypeVar("T")
-
 
 class DiskStalled(StoreError):
     """A write has not ended in time. It may yet succeed."""
@@ -31,7 +29,7 @@ def describe_stall(path: Path) -> str:
     return f"{path} cannot be written: the disk has not responded for {STALL_S:g} s"
 
 
-async def run_watched(work: Callable[[], Awaitable[T]], on_stall: Callable[[], None]) -> T:
+async def run_watched[T](work: Callable[[], Awaitable[T]], on_stall: Callable[[], None]) -> T:
     """Return the result of `work`, however long it takes. Call `on_stall` if it is still running after `STALL_S`."""
     ended = trio.Event()  # canceling the watcher would cost an exception for every write
     async with trio.open_nursery() as nursery:

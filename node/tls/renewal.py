@@ -210,7 +210,7 @@ class Renewal:
                 _log.warning("other users could access the key in %s, so it is replaced", self.path)
                 return None
             return HostCertificate(read_start(self.path, FILE_SIZE_MAX).decode())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def _first_certificate(self) -> HostCertificate:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from ipaddress import ip_address
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from cryptography import x509
@@ -41,7 +41,6 @@ _PARSE_ERRORS: Final = (ValueError, TypeError, UnsupportedAlgorithm, x509.Invali
 """What `cryptography` raises for malformed input."""
 
 _SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
-_Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
 
 class Subject(msgspec.Struct, frozen=True):
@@ -72,11 +71,11 @@ class HostKey:
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
 
-    def combine(self, certificate: str) -> "HostCertificate":
+    def combine(self, certificate: str) -> HostCertificate:
         """Attach this key to a certificate in PEM. Raises `InvalidRequest` if that is malformed or for another key."""
         return HostCertificate(_encode_certificate(_read_certificate(certificate)) + _encode_key(self._key))
 
-    def sign_itself(self) -> "HostCertificate":
+    def sign_itself(self) -> HostCertificate:
         """Return a self-signed certificate for loopback, which local commands can pin. It is valid at any time."""
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Shoal host without a certificate")])
         builder = _begin(name, self._key.public_key(), 0, _NEVER).issuer_name(name)
@@ -341,7 +340,9 @@ def _read_host_key(der: bytes) -> ec.EllipticCurvePublicKey:
     return key
 
 
-def _find_extension(certificate: x509.Certificate, kind: type[_Extension]) -> _Extension | None:
+def _find_extension[Extension: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[Extension]
+) -> Extension | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

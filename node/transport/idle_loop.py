@@ -78,7 +78,7 @@ def _trio_loop() -> _TrioLoop | None:
 class IdleLoop(trio.abc.Instrument):
     """The instrument that sleeps on behalf of Trio."""
 
-    def __init__(self, driver: Driver, epoll: "select.epoll", loop: _TrioLoop) -> None:
+    def __init__(self, driver: Driver, epoll: select.epoll, loop: _TrioLoop) -> None:
         epoll.register(loop.fileno, select.EPOLLIN)
         epoll.register(driver.datagrams.fileno, select.EPOLLIN)
         self._driver = driver

@@ -72,7 +72,7 @@ def read_announcement(text: bytes, name: str) -> tuple[Address, bool] | None:
     try:
         address = parse_address((fields.get(b"addr") or b"").decode("ascii"))
         expect_host(pack_host(address.host))
-    except (ValueError, MalformedMessage):
+    except ValueError, MalformedMessage:
         return None
     return (address, fields.get(b"alone") == b"1") if address.port else None
 

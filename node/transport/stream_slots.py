@@ -11,7 +11,6 @@ Anyone can open streams and hold them for two minutes, and a key holder can do s
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from shoal.protocol.ulid import MemberId
 
@@ -22,10 +21,8 @@ STRANGERS_MAX = PROVEN_MAX // 2
 UNPROVEN_MAX = 64
 """Concurrent handshakes. Each takes a few milliseconds."""
 
-T = TypeVar("T")
 
-
-class StreamSlots(Generic[T]):
+class StreamSlots[T]:
     """Tracks incoming streams and picks the one to evict. The caller closes it."""
 
     def __init__(self, is_member: Callable[[MemberId], bool], known_s: Callable[[MemberId], float]) -> None:

@@ -167,7 +167,7 @@ class DatagramSocket:
         try:
             counts = self._socket.getsockopt(socket.SOL_SOCKET, SO_MEMINFO, MEMINFO.size)
             return int(MEMINFO.unpack(counts)[-1])
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return None
 
 

@@ -164,7 +164,7 @@ class CheckDefinition:
         status = self.status or CheckStatus.CRITICAL
         return Check(self.id, self.name, status, self.notes, "", self.service_id, self.kind)
 
-    def runs_like(self, other: "CheckDefinition") -> bool:
+    def runs_like(self, other: CheckDefinition) -> bool:
         """Return whether two definitions differ only in name, notes and initial status."""
         return replace(self, name="", notes="", status=None) == replace(other, name="", notes="", status=None)
 

@@ -61,7 +61,7 @@ class Ending(NamedTuple):
         return pack(tuple(self))
 
     @classmethod
-    def decode(cls, data: bytes) -> "Ending":
+    def decode(cls, data: bytes) -> Ending:
         """Decode the value of a record.
 
         Raises:

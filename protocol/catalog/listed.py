@@ -1,7 +1,6 @@
 """Services and checks with the extra fields that catalog responses include."""
 
 from dataclasses import dataclass, replace
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -9,10 +8,8 @@ from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.catalog.service import Service
 
-T = TypeVar("T")
 
-
-class Indexed(msgspec.Struct, Generic[T], frozen=True):
+class Indexed[T](msgspec.Struct, frozen=True):
     """A value with the indexes of its creation and its last change."""
 
     value: T
@@ -37,7 +34,7 @@ class ListedCheck:
         """The name of its service, or an empty string."""
         return "" if self.service is None else self.service.name
 
-    def redacted(self) -> "ListedCheck":
+    def redacted(self) -> ListedCheck:
         """Return the check without its output and definition, either of which can contain credentials."""
         external = self.check.external
         bare = None if external is None else ExternalDefinition(external.type_name, "{}")

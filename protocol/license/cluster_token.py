@@ -154,7 +154,7 @@ def parse_token(token: str) -> Grant:
     """
     if len(token) > TOKEN_LENGTH_MAX:
         raise MalformedMessage("the cluster token is too long")
-    # `urlsafe_b64decode` would do the same, but since Python 3.15 it prints a warning about a mistyped `+` or `/`.
+    # `urlsafe_b64decode` would do the same, but it prints a warning about a mistyped `+` or `/`.
     standard = token.removeprefix(TOKEN_PREFIX).replace("-", "+").replace("_", "/")
     try:
         raw = b64decode(standard + "==")

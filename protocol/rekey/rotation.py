@@ -130,13 +130,13 @@ def rotate(updater: KeyUpdater, clock: Callable[[], float], key: bytes, sign: Si
     )
 
 
-def _retire(sign: Sign, *key_ids: bytes) -> Generator[Step, InvalidRequest | None, None]:
+def _retire(sign: Sign, *key_ids: bytes) -> Generator[Step, InvalidRequest | None]:
     for key_id in key_ids:
         with suppress(InvalidRequest):  # already retired elsewhere
             yield sign(KeyStep.RETIRE, key_id)
 
 
-def _put_in_use(keyring: Keyring, sign: Sign, key_id: bytes) -> Generator[Step, InvalidRequest | None, None]:
+def _put_in_use(keyring: Keyring, sign: Sign, key_id: bytes) -> Generator[Step, InvalidRequest | None]:
     """Make a key primary. If the current primary has the highest possible version, retire that one first."""
     for _ in range(KEY_COUNT_MAX):
         if (yield sign(KeyStep.USE, key_id)) is None or keyring.primary == key_id:

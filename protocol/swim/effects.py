@@ -126,7 +126,7 @@ class Contact:
     that have passed when it loads the contact for the next run."""
 
     @classmethod
-    def of(cls, record: Record, member_s: float = 0.0) -> "Contact":
+    def of(cls, record: Record, member_s: float = 0.0) -> Contact:
         """Extract from a record what is needed to reconnect to its author."""
         return cls(record.id, record.public_key, record.name, record.address, record.incarnation, member_s)
 

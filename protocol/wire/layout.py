@@ -3,16 +3,14 @@
 from collections.abc import Callable
 from functools import partial
 from operator import call
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from shoal.protocol.wire.field import expect_fields
 from shoal.protocol.wire.kinds import read_unknown
 from shoal.protocol.wire.message import Unknown
 
-M = TypeVar("M")
 
-
-class Layouts(Generic[M]):
+class Layouts[M]:
     """A table of such messages. Each row has a kind, its class, and a function that validates each field."""
 
     def __init__(self, rows: dict[int, tuple[type[M], list[Callable[[Any], object]]]]) -> None:
@@ -28,4 +26,4 @@ class Layouts(Generic[M]):
         if item[0] not in self._rows:
             return read_unknown(item[0])
         cls, checks = self._rows[item[0]]
-        return cls(*map(call, checks, expect_fields(item, cls.__name__, 1 + len(checks))[1:]))
+        return cls(*map(call, checks, expect_fields(item, cls.__name__, 1 + len(checks))[1:], strict=False))

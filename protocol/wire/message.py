@@ -6,7 +6,7 @@ bytes.
 
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import TypeVar, dataclass_transform
+from typing import dataclass_transform
 
 import msgspec
 
@@ -18,11 +18,9 @@ from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.statement import Process, Statement
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
 
-T = TypeVar("T")
-
 
 @dataclass_transform(frozen_default=True)
-def light_value(cls: type[T]) -> type[T]:
+def light_value[T](cls: type[T]) -> type[T]:
     """Define a dataclass that is frozen only for the type checker. Use it for values created per datagram.
 
     A dataclass that is frozen at runtime is two to four times slower to construct, which would be a sixth of the

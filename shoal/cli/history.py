@@ -99,7 +99,7 @@ def _as_timestamp(text: str) -> str:
         else:
             moment = dt.datetime.fromisoformat(text)
         return moment.astimezone().isoformat()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return text
 
 

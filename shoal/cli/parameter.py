@@ -15,7 +15,7 @@ NEVER = "never"
 """The value of --expires that disables expiry."""
 
 
-class AddressParam(click.ParamType):  # type: ignore[type-arg]  # not generic before click 8.4
+class AddressParam(click.ParamType[str]):
     """A host:port or [IPv6]:port. The port is optional if there is a default."""
 
     name = "host:port"
@@ -35,7 +35,7 @@ class AddressParam(click.ParamType):  # type: ignore[type-arg]  # not generic be
         return text
 
 
-class TagParam(click.ParamType):  # type: ignore[type-arg]  # not generic before click 8.4
+class TagParam(click.ParamType[tuple[str, str]]):
     """A tag as key=value. The value may be empty or contain further equals signs."""
 
     name = "k=v"
@@ -52,7 +52,7 @@ class TagParam(click.ParamType):  # type: ignore[type-arg]  # not generic before
         return tag
 
 
-class DurationParam(click.ParamType):  # type: ignore[type-arg]  # not generic before click 8.4
+class DurationParam(click.ParamType[float]):
     """A duration such as 30s or 1h30m, converted to seconds."""
 
     name = "duration"
@@ -73,7 +73,7 @@ class VariableOption(click.Option):
         return unquote(super().resolve_envvar_value(ctx) or "") or None
 
 
-class PathParam(click.ParamType):  # type: ignore[type-arg]  # not generic before click 8.4
+class PathParam(click.ParamType[Path | None]):
     """A path. An empty string counts as not given, because it would otherwise mean the current directory."""
 
     name = "path"

@@ -46,7 +46,7 @@ class Row(NamedTuple):
     cells: Sequence[str]
     words: Sequence[str]
 
-    def in_datacenter(self, name: str) -> "Row":
+    def in_datacenter(self, name: str) -> Row:
         """Return the row with the DC column. Its key is unchanged."""
         return Row(self.key, with_column(self.cells, name), with_column(self.words, name))
 

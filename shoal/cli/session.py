@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -24,8 +24,6 @@ from shoal.client.tolerant import read_tolerantly
 from shoal.node.config.text import BLANKS
 from shoal.node.process.shell import escape_message, quote_path, quote_word
 from shoal.node.version import VERSION
-
-T = TypeVar("T")
 
 JsonObject = dict[str, Any]
 """A response that has no type in `answers`."""
@@ -47,7 +45,7 @@ _ROUTE = re.compile(r"(?:GET|POST|PUT|DELETE) /v1/[\w/-]+")
 class _TolerantClient(Client):
     """A client whose responses stay whole, and may come from an agent of another version."""
 
-    def _decode(self, response: Response, answer: type[T]) -> T:
+    def _decode[T](self, response: Response, answer: type[T]) -> T:
         return read_tolerantly(response.json(), answer)
 
 
@@ -58,7 +56,7 @@ class Session:
     client: Client
     as_json: bool
 
-    def print_rows(
+    def print_rows[T](
         self, rows: Sequence[T], headings: Sequence[str], cells: Callable[[T], Sequence[str]], nothing: str = ""
     ) -> None:
         """Print a list as JSON or as a table. For an empty table, print the message `nothing` if one is given."""

@@ -40,5 +40,5 @@ def fetch_cluster_id(client: HttpClient) -> ClusterId:
     identity = client.get("/v1/cluster/identity")
     try:
         return ClusterId(parse_ulid(str(identity["cluster_id"])))
-    except (TypeError, LookupError, ValueError):
+    except TypeError, LookupError, ValueError:
         raise ClientError("the response has no cluster ID: is this a Shoal agent?") from None

@@ -59,7 +59,7 @@ class InboxReader:
                 self._unconfirmed.append(id)
                 del self._unconfirmed[:-UNCONFIRMED_MAX]
             return is_new
-        except (KeyboardInterrupt, SystemExit):  # the agent may have removed a message that the program will not get
+        except KeyboardInterrupt, SystemExit:  # the agent may have removed a message that the program will not get
             if is_new:
                 self.requeue(id)
             raise

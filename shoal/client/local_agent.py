@@ -4,7 +4,6 @@ import re
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from shoal.client import token_file
 from shoal.client.error import ClientError
@@ -12,8 +11,6 @@ from shoal.client.exchange import DEFAULT_URL, HttpClient
 from shoal.client.token_file import candidate_directories, find_owning_directory, find_token
 from shoal.node.config.text import read_path, unquote
 from shoal.node.storage.http_url import read_certificate, read_url
-
-C = TypeVar("C", bound=HttpClient)
 
 _LOOPBACK = re.compile(r"//(?:127\.0\.0\.1|\[::1\]):")
 
@@ -42,7 +39,7 @@ def _is_service_directory(directory: Path) -> bool:
     return directory in candidate_directories(token_file.SERVICE_DATA_DIR)
 
 
-def client_from_environ(cls: type[C], environ: Mapping[str, str]) -> C:
+def client_from_environ[C: HttpClient](cls: type[C], environ: Mapping[str, str]) -> C:
     """Implement `Client.from_environ`."""
 
     def path(variable: str) -> Path | None:

@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass, field
-from typing import Self, TypeVar
+from typing import Self
 
 from shoal.client.deadline import Deadline
 from shoal.client.error import StreamBrokenError
@@ -12,10 +12,8 @@ from shoal.client.server_event import ServerEvent
 
 QUERIES_PATH = "/v1/cluster/queries"
 
-T = TypeVar("T")
 
-
-class Stream(Iterator[T]):
+class Stream[T](Iterator[T]):
     """An open stream from the agent. Use it in a `with` block, or call `close`."""
 
     def __init__(self, items: Generator[T], disconnect: Callable[[], None]) -> None:
@@ -38,7 +36,7 @@ class Stream(Iterator[T]):
             self._items.close()
 
 
-def open_stream(
+def open_stream[T](
     client: HttpClient,
     path: str,
     read: Callable[[Iterator[ServerEvent]], Iterator[T]],

@@ -38,7 +38,7 @@ def trust(ca_file: Path | None, client_cert: Path | None = None, client_key: Pat
         context = tls_context(authorities=None if ca_file is None else read_certificates(ca_file, BUNDLE_SIZE_MAX))
     except BadPem as error:
         raise ClientError(f"--ca-file: {error}") from None
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise ClientError(f"--ca-file: a certificate in {ca_file} is malformed") from None
     return _add_client_certificate(context, client_cert, client_key)
 
@@ -50,7 +50,7 @@ def pin(certificate: str, client_cert: Path | None, client_key: Path | None) -> 
     """
     try:
         context = tls_context(authorities=ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(certificate)))
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise ClientError(
             f"{CERTIFICATE_FILE_NAME} in the agent's data directory is damaged: send the agent SIGHUP to rewrite it, "
             "or pass --ca-file FILE"
@@ -138,5 +138,5 @@ def speaks_tls(host: str, port: int) -> bool:
             return True
     except ssl.SSLError as error:
         return "ALERT_" in (error.reason or "")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

@@ -9,16 +9,14 @@ from collections.abc import Sequence
 from enum import EnumType
 from functools import cache
 from types import UnionType
-from typing import Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints, is_typeddict
+from typing import Any, Literal, Union, cast, get_args, get_origin, get_type_hints, is_typeddict
 
 from shoal.client.typed import convert, unexpected
-
-T = TypeVar("T")
 
 _field_types = cache(get_type_hints)
 
 
-def read_tolerantly(value: object, kind: type[T]) -> T:
+def read_tolerantly[T](value: object, kind: type[T]) -> T:
     """Return decoded JSON as `kind`. Reading a missing or invalid field of the result raises ClientError."""
     return cast(T, _read(value, kind, ""))
 
@@ -36,7 +34,7 @@ class _Fields(dict[str, Any]):
         return _read(super().__getitem__(key), self._types.get(key, Any), key)
 
     def get(self, key: str, default: Any = None) -> Any:
-        return self[key] if key in self else default  # noqa: SIM401
+        return self[key] if key in self else default
 
 
 def _read(value: object, kind: Any, field: str) -> Any:

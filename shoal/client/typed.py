@@ -2,7 +2,7 @@
 
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -27,8 +27,6 @@ _MESSAGING_TYPES: dict[str, Any] = {
 Delivery = answers.UserEventAnswer | answers.EventsLostAnswer | answers.GapAnswer
 """What `subscribe` yields. The `event` field tells them apart."""
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
 class ClusterEvent:
@@ -47,21 +45,18 @@ class MemberEvent(ClusterEvent):
     change: answers.EventAnswer | None
 
 
-E_co = TypeVar("E_co", bound=ClusterEvent, covariant=True)
-
-
-class ClusterEvents(Iterator[E_co]):
+class ClusterEvents[E: ClusterEvent](Iterator[E]):
     """Iterates over an agent's events until `close` is called, reconnecting when the connection breaks.
 
     Raises:
         ClientError: if the first connection fails, or the agent rejects a later one.
     """
 
-    def __init__(self, feed: EventFeed, item: type[E_co]) -> None:
+    def __init__(self, feed: EventFeed, item: type[E]) -> None:
         self._feed = feed
         self._item = item
 
-    def __next__(self) -> E_co:
+    def __next__(self) -> E:
         for event in self._feed:
             if event.kind == "gap":
                 return self._item(convert(event.data, dict[str, int])["until"] - 1, None)
@@ -104,7 +99,7 @@ def query_progress(url: str, events: Iterable[ServerEvent]) -> Iterator[answers.
     raise StreamBrokenError(f"{url} closed the stream before the query finished")
 
 
-def decode_json(body: bytes, kind: type[T]) -> T:
+def decode_json[T](body: bytes, kind: type[T]) -> T:
     """Decode a body as `kind`, or raise `ClientError`."""
     try:
         return msgspec.json.decode(body, type=kind)
@@ -112,7 +107,7 @@ def decode_json(body: bytes, kind: type[T]) -> T:
         raise unexpected(error) from None
 
 
-def convert(value: object, kind: type[T], field: str = "") -> T:
+def convert[T](value: object, kind: type[T], field: str = "") -> T:
     """Check that decoded JSON is a `kind`, or raise `ClientError`."""
     try:
         return msgspec.convert(value, kind)

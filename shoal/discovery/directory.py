@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from shoal.api.dns.names import ServiceName
 from shoal.client.async_client import AsyncClient
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from shoal.embedding.cluster import BaseCluster
     from shoal.embedding.trio_node import Node
 
-Source: TypeAlias = "Client | AsyncClient | BaseCluster | Node"
+type Source = Client | AsyncClient | BaseCluster | Node
 
 
 class AccessDenied(ConnectionError):

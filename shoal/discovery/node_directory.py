@@ -4,7 +4,6 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TypeVar
 
 import trio
 
@@ -23,8 +22,6 @@ from shoal.protocol.error import InvalidRequest
 CLOSE_WITHIN_S = 5.0
 """How long a thread may go on waiting for a change after its watch was closed."""
 STOPPED = "the node has stopped"
-
-T = TypeVar("T")
 
 
 class NodeDirectory:
@@ -66,7 +63,7 @@ class NodeDirectory:
             if (instances := self._call(partial(_next_list, watch))) is not None:
                 yield [(Endpoint(one.host, one.port), one.service.weight_when(one.status)) for one in instances]
 
-    def _call(self, function: Callable[[Node], Awaitable[T]]) -> T:
+    def _call[T](self, function: Callable[[Node], Awaitable[T]]) -> T:
         source = self._source
         try:
             if isinstance(source, BaseCluster):
@@ -75,7 +72,7 @@ class NodeDirectory:
             return trio.from_thread.run(function, source, trio_token=source._trio_token)
         except NodeEnded as error:
             raise _NodeStopped(str(error)) from error
-        except (trio.RunFinishedError, trio.Cancelled):  # the loop has ended, before or during the call
+        except trio.RunFinishedError, trio.Cancelled:  # the loop has ended, before or during the call
             raise _NodeStopped(STOPPED) from None
         except StoreError as error:
             raise NotStored(str(error)) from error

@@ -3,15 +3,12 @@
 import os
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 NAMES_MAX = 256
 """Each name costs a thread, and a connection to the agent. Beyond this many, the least recently used is dropped."""
 
-T = TypeVar("T")
 
-
-class PerName(Generic[T]):
+class PerName[T]:
     """Thread-safe. A forked child starts empty, since the threads and connections belong to its parent."""
 
     def __init__(self, release: Callable[[T], None] = lambda _: None) -> None:

@@ -164,7 +164,7 @@ def _redirect(library: ModuleType, url: Any, endpoint: Endpoint) -> Any:
         address = origin._uri_reference
         redirected = library.URL(origin)
         redirected._uri_reference = url._uri_reference._replace(host=address.host, port=address.port)
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         return url.copy_with(host=origin.host, port=origin.port)
     return redirected
 

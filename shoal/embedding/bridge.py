@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -17,8 +17,6 @@ from shoal.api.facade import Facade
 from shoal.embedding.trio_node import Node
 from shoal.embedding.view import MembersView
 from shoal.node.node import NodeEnded
-
-T = TypeVar("T")
 
 ALREADY_STARTED = "the cluster was already started: create another one"
 NOT_STARTED = "the cluster is not started: use it in a `with` block, or call start()"
@@ -62,7 +60,7 @@ class Bridge(ABC):
     def _run_soon(self, function: Callable[[], None]) -> None:
         """Queue a function for the node's thread. This must be safe in a finalizer."""
 
-    def submit(self, function: Callable[[Node], Awaitable[T]]) -> Future[T]:
+    def submit[T](self, function: Callable[[Node], Awaitable[T]]) -> Future[T]:
         """Run a function in the node's thread. Canceling the future cancels the function.
 
         Raises:
@@ -77,7 +75,7 @@ class Bridge(ABC):
             raise error from error.__cause__
         return future
 
-    def submit_sync(self, function: Callable[[Node], T]) -> Future[T]:
+    def submit_sync[T](self, function: Callable[[Node], T]) -> Future[T]:
         """Like `submit`, for a function that is not async."""
 
         async def call(node: Node) -> T:
@@ -174,11 +172,11 @@ class Bridge(ABC):
         if self._nursery is not None:
             self._nursery.start_soon(function, *arguments)
 
-    def _begin(self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
+    def _begin[T](self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
         self._pending[future] = None
         self.start_soon(self._call, function, future)
 
-    async def _call(self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
+    async def _call[T](self, function: Callable[[Node], Awaitable[T]], future: Future[T]) -> None:
         assert self._node is not None
         token = trio.lowlevel.current_trio_token()
         with trio.CancelScope() as scope:
@@ -200,7 +198,7 @@ class Bridge(ABC):
         if scope.cancelled_caught:
             self._pending.pop(future, None)
 
-    def _is_awaited(self, future: Future[T]) -> bool:
+    def _is_awaited[T](self, future: Future[T]) -> bool:
         if future not in self._pending:
             return False
         del self._pending[future]

@@ -3,7 +3,6 @@
 import threading
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import TypeVar
 
 from shoal.api.facade import Facade
 from shoal.embedding.bridge import Bridge
@@ -22,8 +21,6 @@ from shoal.node.cluster.attempt import Attempt
 from shoal.node.config.config import Config
 from shoal.node.messaging.values import Message
 from shoal.protocol.member_names import Label, find_listed
-
-T = TypeVar("T")
 
 Raised = tuple[type[BaseException] | None, BaseException | None, TracebackType | None]
 
@@ -117,7 +114,7 @@ class BaseCluster:
         """
         return dict(self.local.tags)
 
-    def read(self, function: Callable[[Node], T]) -> T:
+    def read[T](self, function: Callable[[Node], T]) -> T:
         """Call a function with the `Node` in the node's thread, and return its result. The function must not block.
 
         Raises:

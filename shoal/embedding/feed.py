@@ -12,18 +12,15 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Generic, Self, TypeVar
+from typing import Any, Self
 
 from shoal.embedding.bridge import Bridge
 from shoal.node.node import Node, NodeEnded
 from shoal.node.process.lifetime import is_crash
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-
 
 @dataclass(frozen=True, slots=True)
-class Source(Generic[T]):
+class Source[T]:
     """What a feed reads. `pull` and `close` run in the node's thread."""
 
     pull: Callable[[], Awaitable[Sequence[T]]]
@@ -33,7 +30,7 @@ class Source(Generic[T]):
     """Called in the reader's thread as it takes an item. If it returns False, the item is skipped."""
 
 
-class Feed(Generic[T]):
+class Feed[T]:
     """A thread-safe queue that is filled on demand."""
 
     def __init__(self, bridge: Bridge, open_source: Callable[[], Source[T]], *, is_finite: bool = False) -> None:
@@ -136,12 +133,13 @@ class Feed(Generic[T]):
         self.wake()
 
 
-class BaseStream(Generic[T_co]):
+class BaseStream[T]:
     """One reader of a feed. Unless the feed `is_shared`, it closes when the reader is closed or garbage collected."""
 
-    def __init__(self, feed: Feed[T_co], *, is_shared: bool = False) -> None:
-        self._feed = feed
-        self._release = weakref.finalize(self, (lambda: None) if is_shared else feed.close)
+    def __init__(self, feed: Feed[T], *, is_shared: bool = False) -> None:
+        # With T in the types of these attributes, a stream would not be covariant.
+        self._feed: Feed[Any] = feed
+        self._release: weakref.finalize[[], Any] = weakref.finalize(self, (lambda: None) if is_shared else feed.close)
         self._release.atexit = False
 
     def close(self) -> None:
@@ -155,7 +153,7 @@ class BaseStream(Generic[T_co]):
     def __exit__(self, *raised: object) -> None:
         self.close()
 
-    def _take(self) -> T_co | None:
+    def _take(self) -> T | None:
         if not self._release.alive:
             raise StopAsyncIteration
         return self._feed.take()

@@ -8,7 +8,7 @@ the queued call. The node therefore opens all pending feeds before it delivers a
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from shoal.embedding.bridge import Bridge
 from shoal.embedding.feed import Feed, Source
@@ -23,10 +23,6 @@ from shoal.node.messaging.values import (
 )
 from shoal.protocol.swim.values import event
 from shoal.protocol.swim.values.delivery import QueryReceived
-
-S = TypeVar("S")
-T = TypeVar("T")
-Q = TypeVar("Q", bound="BaseQuery")
 
 DELIVERIES = (event.EventsDelivered, event.EventsLost, QueryReceived)
 """The effects that a subscriber or a responder must not miss."""
@@ -77,7 +73,7 @@ def open_inbox(bridge: Bridge) -> Feed[Message]:
     return Feed(bridge, open_source)
 
 
-def open_responder(
+def open_responder[Q: BaseQuery](
     bridge: Bridge, name: str | None, wrap: Callable[[Bridge, PendingQuery], Q], *, wait: bool = True
 ) -> Feed[Q]:
     """Register a responder. With `wait`, block until the node has done so."""
@@ -116,7 +112,7 @@ def open_query(
     return Feed(bridge, open_source, is_finite=True)
 
 
-def one_by_one(
+def one_by_one[S, T](
     items: AsyncIterator[S], convert: Callable[[S], T], close: Callable[[], None] = lambda: None
 ) -> Source[T]:
     """Return a source that pulls one item at a time."""
@@ -153,7 +149,7 @@ class _OpenPendingFeeds:
         _open_pending_feeds(self.bridge)
 
 
-def _open_before_deliveries(bridge: Bridge, feed: Feed[T]) -> Feed[T]:
+def _open_before_deliveries[T](bridge: Bridge, feed: Feed[T]) -> Feed[T]:
     """Make the node open a feed before its next delivery, without waiting for its thread."""
     _pending_feeds[feed] = bridge
     feed.on_opened(lambda: _pending_feeds.pop(feed))

@@ -11,7 +11,7 @@ scores.
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Generic, TypeVar, overload
+from typing import overload
 
 from shoal.api.facade.rendezvous import read_weight, score
 from shoal.embedding import aio, blocking
@@ -27,8 +27,6 @@ from shoal.node.arguments import (
 from shoal.node.cluster.tags import with_reserved_tags
 
 Key = str | bytes
-K = TypeVar("K", str, bytes)
-C = TypeVar("C", aio.Cluster, blocking.Cluster, Node)
 
 
 def owners(
@@ -56,7 +54,7 @@ class RingChange:
     after: tuple[Member, ...]
     weigh: Callable[[Member], int]
 
-    def moved(self, keys: Iterable[K]) -> dict[K, tuple[Member | None, Member | None]]:
+    def moved[K: (str, bytes)](self, keys: Iterable[K]) -> dict[K, tuple[Member | None, Member | None]]:
         """Return the keys that moved, each with its old and new owner, or None for an empty ring.
 
         A key also counts as moved if its owner restarted, because the new process has none of the old one's state.
@@ -73,7 +71,7 @@ def _process(member: Member | None) -> tuple[str, int] | None:
     return None if member is None else (member.id, member.begun)
 
 
-class Ring(Generic[C]):
+class Ring[C: (aio.Cluster, blocking.Cluster, Node)]:
     """A ring of the live members, optionally filtered by tags. Suspects keep their keys, since most are only slow."""
 
     def __init__(self, cluster: C, tags: Mapping[str, str] | None = None, weight_tag: str = "") -> None:
@@ -133,11 +131,11 @@ class Ring(Generic[C]):
         return read_weight(member.tags.get(self._weight_tag, ""))
 
     @overload
-    def watch(self: "Ring[Node]") -> AsyncIterator[RingChange]: ...
+    def watch(self: Ring[Node]) -> AsyncIterator[RingChange]: ...
     @overload
-    def watch(self: "Ring[aio.Cluster]") -> AsyncIterator[RingChange]: ...
+    def watch(self: Ring[aio.Cluster]) -> AsyncIterator[RingChange]: ...
     @overload
-    def watch(self: "Ring[blocking.Cluster]") -> Iterator[RingChange]: ...
+    def watch(self: Ring[blocking.Cluster]) -> Iterator[RingChange]: ...
     def watch(self) -> AsyncIterator[RingChange] | Iterator[RingChange]:
         """Return an iterator over the ring's changes from now on, which is async with asyncio and Trio."""
         changes = self._cluster.watch().include_local()

@@ -37,6 +37,6 @@ def remove_abandoned() -> None:
             if status.st_uid != os.geteuid() or is_young or not (node / LOCK_FILE_NAME).is_file():
                 continue
             DirectoryLock.acquire(node).release()
-        except (OSError, StoreError):  # its node is running
+        except OSError, StoreError:  # its node is running
             continue
         shutil.rmtree(directory, ignore_errors=True)

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Self, TypeVar
+from typing import Self
 
 from shoal.embedding import blocking
 from shoal.embedding.change import MemberChange
@@ -18,8 +18,6 @@ from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
 
 __all__ = ["Cluster", "EventStream", "Keyring"]
-
-T = TypeVar("T")
 
 
 class Cluster(run.Base):
@@ -60,13 +58,13 @@ class Cluster(run.Base):
         """
         return self._call(lambda node: self._join(node, seeds), timeout)
 
-    def events(self, timeout: Timeout = None) -> "EventStream":
+    def events(self, timeout: Timeout = None) -> EventStream:
         """Return an independent iterator of the events from now on. It yields None after `timeout` without one."""
         changes = blocking.Changes[MemberChange](self._view, None if timeout is None else read_seconds(timeout))
         return EventStream(changes, self._make_converter())
 
     @property
-    def keyring(self) -> "Keyring":
+    def keyring(self) -> Keyring:
         """The cluster's keys."""
         _ = self._running
         return Keyring(self)
@@ -112,7 +110,7 @@ class Cluster(run.Base):
         finally:
             self._stop_bridge()
 
-    def _call(
+    def _call[T](
         self,
         operation: Callable[[Node], Awaitable[T]],
         timeout: Timeout = None,

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Self, TypeVar
+from typing import Self
 
 from shoal.embedding import aio
 from shoal.embedding.change import MemberChange
@@ -15,8 +15,6 @@ from shoal.kinship.event import Event, EventConverter, Member
 from shoal.kinship.failure import KeyringError, KinshipClosed, KinshipError, MetaTooLarge, translated
 from shoal.node.node import Node
 from shoal.protocol.wire.key_change import KeyStep
-
-T = TypeVar("T")
 
 
 class Cluster(run.Base):
@@ -57,12 +55,12 @@ class Cluster(run.Base):
         """
         return await self._call(lambda node: self._join(node, seeds))
 
-    def events(self) -> "EventStream":
+    def events(self) -> EventStream:
         """Return an independent iterator of the events from now on."""
         return EventStream(aio.Changes(self._view), self._make_converter())
 
     @property
-    def keyring(self) -> "Keyring":
+    def keyring(self) -> Keyring:
         """The cluster's keys."""
         _ = self._running
         return Keyring(self)
@@ -112,7 +110,7 @@ class Cluster(run.Base):
 
         await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, leave_and_stop))
 
-    async def _call(self, operation: Callable[[Node], Awaitable[T]], invalid: type[Exception] = KinshipError) -> T:
+    async def _call[T](self, operation: Callable[[Node], Awaitable[T]], invalid: type[Exception] = KinshipError) -> T:
         with translated(invalid):
             return await asyncio.wrap_future(self._submit(operation))
 

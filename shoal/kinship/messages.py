@@ -101,7 +101,7 @@ class Messenger:
         while queued.statistics().current_buffer_used:
             try:
                 await self._bridge.facade.messaging.send(id, queued.receive_nowait())
-            except (SendFailed, InvalidRequest):
+            except SendFailed, InvalidRequest:
                 self.counters["user_messages_dropped"] += 1
         del self._queues[id]
         self._flushed.unpark_all()

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from hashlib import blake2b
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 __all__ = ["owner", "owners", "weight"]
 
@@ -12,9 +12,6 @@ class _Named(Protocol):
     def name(self) -> str: ...
 
 
-T = TypeVar("T", bound=_Named | str)
-
-
 def weight(key: str | bytes, name: str) -> int:
     """Return a member's 64-bit score for a key."""
     encoded, data = (text.encode() if isinstance(text, str) else bytes(memoryview(text)) for text in (name, key))
@@ -22,7 +19,7 @@ def weight(key: str | bytes, name: str) -> int:
     return int.from_bytes(drawn.digest(), "big")
 
 
-def owner(key: str | bytes, members: Iterable[T]) -> T:
+def owner[T: _Named | str](key: str | bytes, members: Iterable[T]) -> T:
     """Return the member that owns a key.
 
     Raises:
@@ -34,7 +31,7 @@ def owner(key: str | bytes, members: Iterable[T]) -> T:
     return found[0]
 
 
-def owners(key: str | bytes, members: Iterable[T], n: int) -> list[T]:
+def owners[T: _Named | str](key: str | bytes, members: Iterable[T], n: int) -> list[T]:
     """Return a key's owner, followed by its successors.
 
     Raises:

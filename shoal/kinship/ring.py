@@ -4,7 +4,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, fields
 from datetime import timedelta
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from shoal.kinship import blocking, rendezvous
 from shoal.kinship.cluster import Cluster
@@ -14,8 +14,6 @@ from shoal.kinship.values import read_timeout
 __all__ = ["Ring", "RingChanged"]
 
 Where = Mapping[str, str] | Callable[[Member], bool] | None
-C = TypeVar("C", Cluster, blocking.Cluster)
-K = TypeVar("K", str, bytes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +44,7 @@ def read_where(where: Where) -> Where:
     return dict(where)
 
 
-class Ring(Generic[C]):
+class Ring[C: (Cluster, blocking.Cluster)]:
     """A hash ring of the live members whose metadata matches `where`."""
 
     def __init__(self, cluster: C, *, where: Where = None) -> None:
@@ -95,7 +93,7 @@ class Ring(Generic[C]):
         owner = self.owner(key, new_work=new_work)
         return owner.name, owner.epoch
 
-    def moved(
+    def moved[K: (str, bytes)](
         self, keys: Iterable[K], before: Iterable[Member], after: Iterable[Member]
     ) -> dict[K, tuple[Member | None, Member | None]]:
         """Return the keys whose owner has changed or restarted, each with its old and new owner."""
@@ -108,10 +106,10 @@ class Ring(Generic[C]):
         return found
 
     @overload
-    def changes(self: "Ring[Cluster]") -> AsyncIterator[RingChanged]: ...
+    def changes(self: Ring[Cluster]) -> AsyncIterator[RingChanged]: ...
     @overload
     def changes(
-        self: "Ring[blocking.Cluster]", timeout: float | timedelta | None = None
+        self: Ring[blocking.Cluster], timeout: float | timedelta | None = None
     ) -> Iterator[RingChanged | None]: ...
     def changes(
         self, timeout: float | timedelta | None = None

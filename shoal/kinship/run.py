@@ -5,7 +5,6 @@ from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import trio
 
@@ -27,8 +26,6 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import Refusal
 from shoal.protocol.wire.key_change import KeyStep, derive_key_id
 
-T = TypeVar("T")
-C = TypeVar("C", bound="Base")
 LEAVE_TIMEOUT_S = 5.0
 FLUSH_TIMEOUT_S = 1.0
 """How long a leave waits for the messages that were sent before it."""
@@ -95,7 +92,7 @@ class Base:
     def _make_converter(self) -> EventConverter:
         return EventConverter(lambda: self._view.members())  # noqa: PLW0108  # `_view` checks the node each time
 
-    def _submit(self, operation: Callable[[Node], Awaitable[T]], timeout: Timeout = None) -> Future[T]:
+    def _submit[T](self, operation: Callable[[Node], Awaitable[T]], timeout: Timeout = None) -> Future[T]:
         timeout_s = read_timeout(timeout)
 
         async def call(node: Node) -> T:
@@ -105,7 +102,7 @@ class Base:
 
         return self._running.submit(call)
 
-    def _read(self, function: Callable[[Node], T]) -> T:
+    def _read[T](self, function: Callable[[Node], T]) -> T:
         if (ended := self._running.ended_node) is not None:
             return function(ended)
         with translated():
@@ -227,7 +224,7 @@ class Base:
                 raise
 
 
-class BaseKeyring(Generic[C]):
+class BaseKeyring[C: "Base"]:
     """The part of a keyring that only reads."""
 
     def __init__(self, cluster: C) -> None:

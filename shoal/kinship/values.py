@@ -4,13 +4,11 @@ from base64 import b64decode
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 from math import inf
-from typing import TypeVar
 
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.protocol.address import split_host_port
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE
 
-T = TypeVar("T")
 Timeout = float | timedelta | None
 
 
@@ -50,7 +48,7 @@ def read_text(value: object) -> str:
     return value
 
 
-def read_list(value: object, read_item: Callable[[object], T]) -> list[T]:
+def read_list[T](value: object, read_item: Callable[[object], T]) -> list[T]:
     """Read any iterable but a single string."""
     if isinstance(value, str | bytes | bytearray) or not isinstance(value, Iterable):
         raise TypeError(f"expected a list, got {type(value).__name__}")

@@ -96,7 +96,7 @@ def _checksum(path: Path) -> str | None:
         return None
     try:
         with open_file(path) as file:
-            return file_digest(file, "sha256").hexdigest()  # type: ignore[arg-type]
+            return file_digest(file, "sha256").hexdigest()  # type: ignore[call-overload, no-any-return]
     except OSError as error:
         raise InvalidRequest(describe_os_error(error, path, "read")) from None
 

@@ -81,5 +81,5 @@ def _responds(host: str, port: int, tls: Verification | None) -> bool:
                 connection.sock = context.wrap_socket(connection.sock, server_hostname=tls.server_name or host)
             connection.request("GET", "/livez")
             return connection.getresponse().status == 200
-    except (OSError, HTTPException, ssl.SSLError, UnicodeError):
+    except OSError, HTTPException, ssl.SSLError, UnicodeError:
         return False

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from itertools import count, permutations
-from typing import Generic, TypeVar, Unpack
+from typing import Unpack
 
 import trio
 
@@ -28,7 +28,6 @@ from shoal.protocol.error import InvalidRequest, lone_error
 from shoal.protocol.status import Status
 from shoal.testing.switch import Port, Switch
 
-N = TypeVar("N", bound=blocking.Cluster | aio.Cluster | Node)
 AnyNode = blocking.Cluster | aio.Cluster | Node | Config | Member | str
 """A node, or what identifies it."""
 
@@ -45,7 +44,7 @@ SEEDS_MAX = 2
 PER_NODE = ("name", "bind", "advertise", "data_dir", "join")
 
 
-class _BaseNodes(Generic[N]):
+class _BaseNodes[N: blocking.Cluster | aio.Cluster | Node]:
     """The bookkeeping that does not depend on an event loop."""
 
     def __init__(self, stack: ExitStack | AsyncExitStack, size: int, settings: Given) -> None:
@@ -341,7 +340,7 @@ class Nodes(_BaseNodes[blocking.Cluster]):
 Stop = Callable[[], Awaitable[None]]
 
 
-class AsyncNodes(_BaseNodes[N]):
+class AsyncNodes[N: blocking.Cluster | aio.Cluster | Node](_BaseNodes[N]):
     """The nodes of `aio_cluster` or `trio_cluster`. Like `Nodes`, except that the methods that wait are async."""
 
     def __init__(

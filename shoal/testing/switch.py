@@ -61,7 +61,7 @@ class Switch:
         self._names: dict[Address, str] = {}
         self._pid = os.getpid()
 
-    def __enter__(self) -> "Switch":
+    def __enter__(self) -> Switch:
         NODE_HOOKS.append(self._attach)
         return self
 

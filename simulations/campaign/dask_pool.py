@@ -39,7 +39,7 @@ class DaskPool:
         self._client = _connect(distributed, address)
         try:
             self._client.wait_for_workers(1, timeout=CONNECT_S)
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             self._client.close()
             raise InvalidRequest(f"the scheduler at {address} has no worker after {CONNECT_S} s") from None
         self._done = distributed.as_completed(loop=self._client.loop)
@@ -56,7 +56,7 @@ class DaskPool:
             self._in_flight_max = max(IN_FLIGHT_LEAST, threads * IN_FLIGHT_PER_THREAD)
         return self._in_flight_max
 
-    def __enter__(self) -> "DaskPool":
+    def __enter__(self) -> DaskPool:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -94,5 +94,5 @@ def _connect(distributed: Any, address: str) -> Any:
         raise InvalidRequest(f"{address!r} is not a scheduler address such as tcp://10.0.0.1:8786")
     try:
         return distributed.Client(address, timeout=CONNECT_S, set_as_default=False)
-    except (OSError, TimeoutError, OverflowError):
+    except OSError, TimeoutError, OverflowError:
         raise InvalidRequest(f"no Dask scheduler answers at {address}") from None

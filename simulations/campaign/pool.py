@@ -36,7 +36,7 @@ class InProcessPool:
     def __init__(self) -> None:
         self._waiting: list[tuple[int, Trial]] = []
 
-    def __enter__(self) -> "InProcessPool":
+    def __enter__(self) -> InProcessPool:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -52,7 +52,7 @@ class ProcessPool:
         """A few runs per worker."""
         return self._jobs * HANDED_OUT_PER_WORKER
 
-    def __enter__(self) -> "ProcessPool":
+    def __enter__(self) -> ProcessPool:
         return self
 
     def __exit__(self, *_: object) -> None:

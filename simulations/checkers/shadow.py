@@ -22,7 +22,7 @@ class HeldState:
     """False for a newcomer that arrived already accused: until it refutes, only the accusation is published."""
 
     @classmethod
-    def of(cls, member: Member) -> "HeldState":
+    def of(cls, member: Member) -> HeldState:
         """Return a member's current state."""
         return cls(member.entry, member.failed_incarnation, member.status, not member.listed_accused)
 

@@ -99,7 +99,7 @@ def draw_plan(scenario: Scenario, seed: int, nodes: int | None, options: dict[st
         return scenario.plan(seed, count, options)
     except InvalidRequest:
         raise
-    except (IndexError, ValueError):  # the scenario samples more nodes than exist
+    except IndexError, ValueError:  # the scenario samples more nodes than exist
         raise InvalidRequest(f"{count} nodes are too few for {scenario.name}") from None
 
 

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TextIO, TypeVar
+from typing import TextIO
 
 import click
 
@@ -19,7 +19,6 @@ from shoal.simulations.result import Result
 from shoal.simulations.run import Run
 
 STDOUT = "-"
-R = TypeVar("R", bound=Run)
 
 
 @click.command("run", short_help="Run one scenario or a saved plan.")
@@ -72,7 +71,7 @@ def _carry_out(order: RunOptions, trace_file: str | None, checkers: tuple[type[C
             return result
 
 
-def _prepare(make: Callable[[], R]) -> R:
+def _prepare[R: Run](make: Callable[[], R]) -> R:
     try:
         return make()
     except (TypeError, ValueError) as error:  # a saved plan can contain arbitrary settings

@@ -114,7 +114,7 @@ class Lose(NetworkFault, frozen=True):
             world.network.lose(node, self.share, arriving=self.arriving, leaving=self.leaving)
             world.after(self.for_s, self._end(world, node))
 
-    def _end(self, world: World, node: Node) -> "_Undo":
+    def _end(self, world: World, node: Node) -> _Undo:
         return _Undo(self, world, node)
 
     @property

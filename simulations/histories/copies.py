@@ -27,7 +27,7 @@ class Holdings:
     possible: set[Write] = field(default_factory=set)
     """Those that it may have."""
 
-    def on_disk(self, now: float) -> "Holdings":
+    def on_disk(self, now: float) -> Holdings:
         """Return what a power cut would leave."""
         return Holdings({write: at for write, at in self.stored_at.items() if at <= now}, set(self.possible))
 

@@ -6,7 +6,7 @@ the whole cluster apply to them unchanged.
 
 from collections.abc import Iterable, Sequence
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 from shoal.simulations.histories.view import (
     DatacenterLookups,
@@ -19,8 +19,6 @@ from shoal.simulations.histories.view import (
     instances_of,
 )
 from shoal.simulations.operations.machine import DEPLOYED_SERVICE
-
-T = TypeVar("T")
 
 UNKNOWN_DATACENTER = b"No path to datacenter"
 
@@ -79,7 +77,7 @@ async def list_passing(reader: Reader, service: str, datacenter: str) -> Any:
     return None if is_doubted else []
 
 
-def _merge(results: Iterable[frozenset[T] | None]) -> frozenset[T] | None:
+def _merge[T](results: Iterable[frozenset[T] | None]) -> frozenset[T] | None:
     """Return all instances. If there are none, an error in any datacenter is an error of the whole."""
     parts = list(results)
     found = frozenset(one for part in parts for one in part or ())

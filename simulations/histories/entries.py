@@ -45,7 +45,7 @@ class Write:
     address: str
     """Empty for a deregistration."""
     at: float
-    replaces: frozenset["Write"] = field(repr=False)
+    replaces: frozenset[Write] = field(repr=False)
     """The writes to this entry that its node is sure to have had. The order of any other two is open."""
 
     def __str__(self) -> str:

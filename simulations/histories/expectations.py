@@ -51,7 +51,7 @@ class Declaration:
     expectation: Expectation | None
     """None if the write clears the expectation."""
     at: float
-    replaces: frozenset["Declaration"]
+    replaces: frozenset[Declaration]
 
 
 def matches(pattern: str, name: str) -> bool:

@@ -37,7 +37,7 @@ class RequiredDoubt:
 class LargeLosses:
     """The large losses of one process."""
 
-    def __init__(self, node: Observer, truth: Truth, earlier: "LargeLosses | None" = None) -> None:
+    def __init__(self, node: Observer, truth: Truth, earlier: LargeLosses | None = None) -> None:
         """`earlier` belongs to the node's previous process."""
         self.required: RequiredDoubt | None = None
         self.doubted: set[Member] = set()
@@ -100,7 +100,7 @@ class LargeLosses:
 
     # --- what is allowed ------------------------------------------------------------------------
 
-    def record(self, peers: list["LargeLosses"]) -> None:
+    def record(self, peers: list[LargeLosses]) -> None:
         """Take the node's latest view into account. `peers` are those that are connected to it."""
         truth, node, run = self._truth, self._node, self._node.run
         if self.required is not None:

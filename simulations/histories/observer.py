@@ -262,7 +262,7 @@ class Observer:
             at = min(at, before.at)
         deadlines[member] = Deadline(bound_s, at)
 
-    def allow_verdicts(self, peers: list["Observer"]) -> None:
+    def allow_verdicts(self, peers: list[Observer]) -> None:
         """Allow a verdict on each member whose timeout has passed, counted from any connected node's accusation."""
         truth, run = self._truth, self.run
         for member in self.others:
@@ -284,7 +284,7 @@ class Observer:
 
     # --- the node responds ----------------------------------------------------------------------
 
-    def record(self, view: View, peers: list["Observer"]) -> None:
+    def record(self, view: View, peers: list[Observer]) -> None:
         """Record what the node shows. `peers` are the nodes that are connected to it."""
         now, run = self._truth.now, self.run
         self.view = view
@@ -331,7 +331,7 @@ class Observer:
         """Return whether a member has been started since this node last served its services."""
         return member.started_at > self.run.served_process.get(member, -inf)
 
-    def _learn_from(self, peers: list["Observer"]) -> None:
+    def _learn_from(self, peers: list[Observer]) -> None:
         """A node that joins finds the members that all its peers know well, whichever of them it syncs with."""
         now = self._truth.now
         for member in self.others if peers else ():
@@ -368,14 +368,14 @@ class Observer:
         self.saw_maintenance_at = {member: at for member, at in self.saw_maintenance_at.items() if at <= durable_at}
         self.has_had_peer &= bool(self.member.contacts)
 
-    def as_stored(self, member: Member) -> "Observer":
+    def as_stored(self, member: Member) -> Observer:
         """Return what a copy of its disk would know. `member` is a copy of its member, and loses recent contacts."""
         stored = Observer(member, self._truth)
         stored.adopt(self)
         stored.on_crash()
         return stored
 
-    def adopt(self, stored: "Observer") -> None:
+    def adopt(self, stored: Observer) -> None:
         """Go back to what an earlier copy of its disk knew. Any verdict that it could have had stays allowed."""
         self.view = None
         self.known = dict(stored.known)

@@ -85,7 +85,7 @@ class RealSite:
         self._machines: dict[str, RealMachine] = {}
         self._rules: set[tuple[int, int, str]] = set()
 
-    def create(self) -> "RealMachine":
+    def create(self) -> RealMachine:
         machine = RealMachine(self, len(self._machines) + 1)
         self._machines[machine.name] = machine
         return machine

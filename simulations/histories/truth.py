@@ -43,7 +43,7 @@ class Member:
     started_at: float = 0.0
     seeds: frozenset[str] = frozenset()
     """The addresses that its latest process was told to join."""
-    contacts: dict["Member", tuple[str, float]] = field(default_factory=dict)
+    contacts: dict[Member, tuple[str, float]] = field(default_factory=dict)
     """The address at which it has listed each member, and since when."""
     has_joined: bool = False
     """Whether it has joined or started a cluster, and has not left since."""

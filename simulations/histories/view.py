@@ -80,7 +80,7 @@ class DatacenterLookups(NamedTuple):
     source: tuple[str, int] | None
     """`Datacenter` and `Failovers` in the response of that route. None if it has failed, and was allowed to."""
 
-    def map_lookups(self, change: Callable[[dict[str, Lookup]], dict[str, Lookup]]) -> "DatacenterLookups":
+    def map_lookups(self, change: Callable[[dict[str, Lookup]], dict[str, Lookup]]) -> DatacenterLookups:
         """As in `View`."""
         named = {datacenter: change(found) for datacenter, found in self.named.items()}
         return self._replace(local=change(self.local), named=named, failover=change(self.failover))
@@ -135,7 +135,7 @@ class View:
         """Return whether every front end has an instance of a service."""
         return all(self.lookups[service].values())
 
-    def map_lookups(self, change: Callable[[dict[str, Lookup]], dict[str, Lookup]]) -> "View":
+    def map_lookups(self, change: Callable[[dict[str, Lookup]], dict[str, Lookup]]) -> View:
         """Return a view in which each group of results, keyed by front end, has been passed through a function."""
         return replace(
             self,

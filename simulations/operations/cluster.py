@@ -8,7 +8,7 @@ from functools import partial, wraps
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
@@ -22,8 +22,6 @@ from shoal.simulations.operations.host import VirtualHost
 from shoal.simulations.operations.loop import run_virtually
 from shoal.simulations.operations.machine import Machine
 from shoal.simulations.operations.network import Interface, Network
-
-T = TypeVar("T")
 
 LATENCY_S = {"local": 0.0001, "lan": 0.001, "wan": 0.04}
 """The mean one-way delay in each profile."""
@@ -103,7 +101,7 @@ class Cluster:
         return await self.until(has_converged, timeout_s)
 
 
-def simulate(
+def simulate[T](
     script: Callable[[Cluster], Awaitable[T]], nodes: int = 0, *, seed: int = 1, profile: str = "lan", **settings: Any
 ) -> T:
     """Run a script on a converged cluster, and return its result. `settings` are arguments of every node's `Config`.

@@ -62,7 +62,7 @@ class Disk:
             resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
     @types.coroutine
-    def use_in(self, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+    def use_in(self, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any]:
         """Await a coroutine, with each stretch between its awaits under `in_use`."""
         from_trio = None
         while True:

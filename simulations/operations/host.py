@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import trio
 
@@ -16,8 +16,6 @@ from shoal.node.storage.new_files import JOURNAL_NAME
 from shoal.simulations.operations.disk import Disk
 from shoal.simulations.operations.network import Interface, Network
 from shoal.simulations.operations.sockets import TcpSocket, UdpSocket, VirtualSocket
-
-T = TypeVar("T")
 
 EPOCH = 1_780_000_000.0
 """The Unix time at which every simulation starts."""
@@ -57,7 +55,7 @@ class VirtualHost(Host):
     def nonce_rng(self, seeded: Random) -> Random:
         return seeded
 
-    async def run_in_thread(self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
+    async def run_in_thread[T](self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
         await trio.lowlevel.checkpoint()
         await self._wait_for_disk(limiter)
         try:

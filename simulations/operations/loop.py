@@ -2,7 +2,7 @@
 
 import gc
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 import trio.testing
@@ -10,15 +10,13 @@ import trio.testing
 from shoal.node.runtime.host import HOST, Host
 from shoal.protocol.error import lone_error
 
-T = TypeVar("T")
-
 ALLOCATIONS = 500_000
 """Allocations between garbage collections during a run. Most objects live as long as their node."""
 
 _internals: Any = trio._core._run
 
 
-def run_virtually(main: Callable[[], Awaitable[T]], seed: int) -> T:
+def run_virtually[T](main: Callable[[], Awaitable[T]], seed: int) -> T:
     """Run on a virtual clock, with tasks in an order that depends only on the seed. A single error loses its group."""
     was_allowed, state = _internals._ALLOW_DETERMINISTIC_SCHEDULING, _internals._r.getstate()
     _internals._ALLOW_DETERMINISTIC_SCHEDULING = True

@@ -39,7 +39,7 @@ class VirtualSocket:
 
     transport: Transport
 
-    def __init__(self, network: Network, interface: Interface, opened: dict["VirtualSocket", None]) -> None:
+    def __init__(self, network: Network, interface: Interface, opened: dict[VirtualSocket, None]) -> None:
         """`opened` is the process's table of open sockets."""
         self._network = network
         self._interface = interface
@@ -159,7 +159,7 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
     def listen(self, backlog: int = 0) -> None:
         """Do nothing: a bound socket accepts connections."""
 
-    async def accept(self) -> tuple["TcpSocket", Any]:
+    async def accept(self) -> tuple[TcpSocket, Any]:
         await trio.lowlevel.checkpoint()
         while not self._backlog:
             await self._readers.park()

@@ -115,7 +115,7 @@ class _Bar:
         self._whole_s = whole_s
         self._progress: Progress | None = None
 
-    def __enter__(self) -> "_Bar":
+    def __enter__(self) -> _Bar:
         return self
 
     def show(self, took_s: float) -> None:

@@ -56,7 +56,7 @@ class RealScenario:
 
     name: str
     summary: str
-    play: Callable[["Environment"], None]
+    play: Callable[[Environment], None]
     needs: Need = ""
     nodes: int = 5
     nodes_min: int = 3

@@ -84,7 +84,7 @@ def read_seconds(what: str, value: Duration) -> float:
     wrong = invalid(what, 'a number of seconds or a duration such as "40ms"', value)
     try:
         seconds = parse_duration(value) if isinstance(value, str) else value
-    except (InvalidRequest, ValueError):
+    except InvalidRequest, ValueError:
         raise wrong from None
     if type(seconds) not in (int, float) or not isfinite(seconds) or seconds < 0:
         raise wrong

@@ -6,15 +6,12 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import ContextVar, copy_context
-from typing import TypeVar
 
 import trio
 
 from shoal.embedding.bridge import ALREADY_STARTED, Bridge
 from shoal.embedding.trio_node import Node
 from shoal.simulations.operations.loop import swap_current_task
-
-T = TypeVar("T")
 
 _IS_NODE_CONTEXT = ContextVar("is-node-context", default=False)
 
@@ -61,7 +58,7 @@ class SimulatedBridge(Bridge):
             self._drain()
             self._end()
 
-    def submit_sync(self, function: Callable[[Node], T]) -> Future[T]:
+    def submit_sync[T](self, function: Callable[[Node], T]) -> Future[T]:
         """Call the function now, because the caller may block on the result."""
         self._check_caller()
         future: Future[T] = Future()
@@ -86,7 +83,7 @@ class SimulatedBridge(Bridge):
         while self._queued:
             self._queued.popleft()()
 
-    def _run_as_node(self, function: Callable[[], T]) -> T:
+    def _run_as_node[T](self, function: Callable[[], T]) -> T:
         loop = asyncio._get_running_loop()
         asyncio._set_running_loop(None)
         task = swap_current_task(self._task)

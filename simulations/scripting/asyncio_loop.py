@@ -192,7 +192,7 @@ class SimulatedLoop(asyncio.SelectorEventLoop):
         return task
 
     def set_task_factory(self, factory: Any) -> None:
-        if sys.version_info >= (3, 12) and factory is asyncio.eager_task_factory:
+        if factory is asyncio.eager_task_factory:
             factory = asyncio.create_eager_task_factory(Task)
         super().set_task_factory(factory)
 
@@ -249,11 +249,3 @@ def _watch_blocking_calls() -> None:
             loop.reject(AUDITED[event])
 
     sys.addaudithook(audit)
-    if sys.version_info < (3, 12):  # it lacks the audit event for threads
-        start_thread = vars(threading)["_start_new_thread"]
-
-        def start_audited(*arguments: object) -> object:
-            audit("_thread.start_new_thread", arguments)
-            return start_thread(*arguments)
-
-        vars(threading)["_start_new_thread"] = start_audited

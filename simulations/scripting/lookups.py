@@ -6,7 +6,7 @@ behind those lookups instead, and only when it has changed. Tests compare the re
 
 from collections.abc import Generator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from shoal.api.facade.lookup import Lookup, find
 from shoal.api.facade.service_health import HealthFilter
@@ -15,8 +15,6 @@ from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.read_policy import Api, Result, decide
 from shoal.simulations.scripting.node_names import NodeNames
 from shoal.simulations.scripting.truth import NONE, Instance, Offers, Reach
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -100,7 +98,7 @@ def _fail_over(answers: Answers, service: str) -> None:
         (answers.failing if is_error else answers.empty).add(service)
 
 
-def _finish(steps: Generator[Any, None, T]) -> T:
+def _finish[T](steps: Generator[Any, None, T]) -> T:
     """Run a job at once. The node's scheduler would take turns with its tasks, and so change the run."""
     try:
         while True:

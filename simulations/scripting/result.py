@@ -3,15 +3,12 @@
 from dataclasses import dataclass, field
 from os import PathLike
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from shoal.simulations.report.document import render_document, write_document
 from shoal.simulations.report.wording import count, natural, shorten
 from shoal.simulations.scripting.fault import LOOKUP_FIELDS, Fault
 from shoal.simulations.scripting.page import lay_out
 from shoal.simulations.scripting.timeline import Timeline
-
-T = TypeVar("T")
 
 HEADINGS = (
     ("", "at"),
@@ -48,7 +45,7 @@ class Recording:
 
 
 @dataclass(frozen=True, slots=True)
-class Result(Generic[T]):
+class Result[T]:
     """The outcome of `simulate`. It prints as a table."""
 
     seed: int
@@ -81,7 +78,7 @@ class Result(Generic[T]):
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         lines = []
         for row in rows:
-            cells = list(map(str.rjust, row, widths))
+            cells = list(map(str.rjust, row, widths, strict=True))
             cells[DESCRIPTION_COLUMN] = row[DESCRIPTION_COLUMN].ljust(widths[DESCRIPTION_COLUMN])
             lines.append("  ".join(cells))
         return "\n".join([self._summary, *lines, *self._footnotes])

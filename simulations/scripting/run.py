@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from os import PathLike
 from random import Random
-from typing import Any, Generic, TypeVar, Unpack
+from typing import Any, Unpack
 
 import trio
 
@@ -31,10 +31,8 @@ from shoal.simulations.scripting.simulation import Simulation, require_async
 from shoal.simulations.scripting.steps import Steps
 from shoal.simulations.scripting.topology import WITHIN_ZONE, Topology
 
-T = TypeVar("T")
 
-
-def simulate(
+def simulate[T](
     script: Callable[[Simulation], Awaitable[T]],
     machines: int | Mapping[str, int] = 3,
     *,
@@ -116,7 +114,7 @@ def simulate(
 
 
 @dataclass(slots=True)
-class _Run(Generic[T]):
+class _Run[T]:
     script: Callable[[Simulation], Awaitable[T]]
     seed: int
     zones: Mapping[str, str]

@@ -318,7 +318,7 @@ class Simulation:
     async def _start(self, targets: tuple[Target, ...]) -> None:
         await self._start_those(targets, lambda host: not host.is_running)
 
-    async def _start_those(self, targets: tuple[Target, ...], applies: "_Filter") -> None:
+    async def _start_those(self, targets: tuple[Target, ...], applies: _Filter) -> None:
         hosts = self._prepare_start("start", targets, applies)
         self._deployment.record_restart(host.name for host in hosts if host.name in self._programs.installed_on)
         self._programs.kill(hosts)
@@ -428,7 +428,7 @@ class Simulation:
     def _hosts(self, *targets: Target) -> list[operations.Machine]:
         return [machine._host for machine in self.machines(*targets)]
 
-    def _take_down(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
+    def _take_down(self, verb: str, targets: tuple[Target, ...], applies: _Filter) -> list[operations.Machine]:
         hosts = self._select(verb, targets, applies)
         self._record_down(verb, targets, hosts)
         return hosts
@@ -436,16 +436,16 @@ class Simulation:
     def _record_down(self, verb: str, targets: tuple[Target, ...], hosts: list[operations.Machine]) -> Tally:
         return self._observer.record(_describe(verb, targets), down=[host.name for host in hosts], state=STATES[verb])
 
-    def _prepare_start(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
+    def _prepare_start(self, verb: str, targets: tuple[Target, ...], applies: _Filter) -> list[operations.Machine]:
         self._deployment.prepare(self._select(verb, targets, applies), self._hosts())
         return self._bring_up(verb, targets, applies)
 
-    def _bring_up(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
+    def _bring_up(self, verb: str, targets: tuple[Target, ...], applies: _Filter) -> list[operations.Machine]:
         hosts = self._select(verb, targets, applies)
         self._observer.record(_describe(verb, targets), up=[host.name for host in hosts])
         return hosts
 
-    def _select(self, verb: str, targets: tuple[Target, ...], applies: "_Filter") -> list[operations.Machine]:
+    def _select(self, verb: str, targets: tuple[Target, ...], applies: _Filter) -> list[operations.Machine]:
         if not targets:
             raise InvalidRequest(f"name the machines or zones to {verb}")
         named = self._hosts(*targets)

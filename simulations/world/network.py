@@ -36,12 +36,12 @@ class Latency:
         ]
 
     @classmethod
-    def uniform(cls, low_s: float, high_s: float) -> "Latency":
+    def uniform(cls, low_s: float, high_s: float) -> Latency:
         """Return a uniform distribution between two bounds."""
         return cls((0.0, low_s), (1.0, high_s))
 
     @classmethod
-    def tail(cls, typical_s: float, longest_s: float) -> "Latency":
+    def tail(cls, typical_s: float, longest_s: float) -> Latency:
         """Return a distribution around a typical delay, with a long tail for 1% of packets."""
         return cls((0.0, typical_s / 2), (0.5, typical_s), (0.99, typical_s * 3), (1.0, longest_s))
 

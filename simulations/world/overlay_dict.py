@@ -5,14 +5,10 @@ It lets ten thousand simulated engines share one member list, each storing only 
 
 from collections.abc import Iterator, Mapping, MutableMapping, ValuesView
 from itertools import chain
-from typing import Generic, TypeVar, overload
-
-K = TypeVar("K")
-V = TypeVar("V")
-D = TypeVar("D")
+from typing import overload
 
 
-class OverlayDict(MutableMapping[K, V], Generic[K, V]):
+class OverlayDict[K, V](MutableMapping[K, V]):
     """Behaves like a dict initialized from `base`, except that overwriting a base key moves it to the end."""
 
     __slots__ = ("_base", "_hidden", "_own")
@@ -29,9 +25,9 @@ class OverlayDict(MutableMapping[K, V], Generic[K, V]):
     @overload
     def get(self, key: K, /, default: V) -> V: ...
     @overload
-    def get(self, key: K, /, default: D) -> V | D: ...
+    def get[D](self, key: K, /, default: D) -> V | D: ...
 
-    def get(self, key: K, /, default: V | D | None = None) -> V | D | None:
+    def get[D](self, key: K, /, default: V | D | None = None) -> V | D | None:
         """Return a value or the default, without the exception that `Mapping.get` raises and catches."""
         if key in self._own:
             return self._own[key]
@@ -73,7 +69,7 @@ class OverlayDict(MutableMapping[K, V], Generic[K, V]):
         return chain((key for key in self._base if key not in self._hidden), self._own)
 
 
-class _Values(ValuesView[V]):
+class _Values[V](ValuesView[V]):
     __slots__ = ()
     _mapping: OverlayDict[object, V]
 

@@ -2,7 +2,6 @@
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Optional
 
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
@@ -30,7 +29,7 @@ class StreamEnd:
     """Why the stream was dialed."""
     wanted: MemberId | None = None
     """The expected peer."""
-    far: Optional["StreamEnd"] = None
+    far: StreamEnd | None = None
     """The other end; None until it is connected."""
     machine: Initiator | Responder | None = None
     """None until the process knows that it is connected."""

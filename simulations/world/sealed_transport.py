@@ -133,7 +133,7 @@ class SealedTransport:
             payload = encode_packet(packet)
             record = node.engine.local.record.raw
             datagram = gate.seal(effect.to, public_key, payload, record, is_plain=effect.is_plain)
-        except (InvalidRequest, MalformedMessage):
+        except InvalidRequest, MalformedMessage:
             self.drops[NOT_SENT] += 1
             return
         if effect.is_answer:

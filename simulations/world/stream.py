@@ -6,8 +6,6 @@ dialing side until its next keepalive, and the accepting side, which sends none,
 
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field, replace
-from functools import reduce
-from operator import add
 
 from shoal.node.transport.stream_slots import PROVEN_MAX
 from shoal.node.transport.tcp import KEEPALIVE_S, STREAM_LONGEST_S
@@ -176,7 +174,7 @@ class ObjectStreams:
     def _shake_hands(self, node: Node, stream: int, target: Node, purpose: Purpose) -> None:
         world, ways = self._world, [self._world.network.stream_delay_s(node, target) for _ in range(HANDSHAKE_WAYS)]
         timeout_s = node.settings.stream_timeout_s
-        took_s = reduce(add, [way for way in ways if way is not None], 0.0)  # sum() differs from Python 3.12 on
+        took_s = sum(way for way in ways if way is not None)
         if ways[0] is None or ways[1] is None or ways[0] + ways[1] > timeout_s:
             self._leave_unanswered(node, stream)
             return

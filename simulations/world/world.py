@@ -73,8 +73,8 @@ class World:
         settings: Settings | None = None,
         *,
         latency: Latency | None = None,
-        transport: Callable[["World"], Transport],
-        lazy_probes: Callable[["World"], ProbeSettler] | None = None,
+        transport: Callable[[World], Transport],
+        lazy_probes: Callable[[World], ProbeSettler] | None = None,
     ) -> None:
         """Make an empty world; `transport` decides whether messages travel as objects or as bytes."""
         self._lazy_probes = None if lazy_probes is None else lazy_probes(self)

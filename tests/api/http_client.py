@@ -232,7 +232,7 @@ class RawClient:
         self._held = b""
 
     @classmethod
-    async def connect(cls, address: Address) -> "RawClient":
+    async def connect(cls, address: Address) -> RawClient:
         """Open a connection."""
         return cls(await trio.open_tcp_stream(address.host, address.port))
 

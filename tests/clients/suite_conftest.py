@@ -59,7 +59,7 @@ def _running(tmp_path: Path, *more: str) -> Iterator[Instance]:
         process.wait()
 
 
-def _wait_version(process: "subprocess.Popen[bytes]") -> str:
+def _wait_version(process: subprocess.Popen[bytes]) -> str:
     until = time.monotonic() + START_TIMEOUT_S
     while process.poll() is None and time.monotonic() < until:
         try:

@@ -78,7 +78,7 @@ def check_tokens(agent, expected, source):
 
 def check_journal(agent, expected):
     assert {entry["kind"] for entry in expected} == set(KINDS)
-    assert list(map(without_new_fields, journal(agent.get), expected)) == expected
+    assert list(map(without_new_fields, journal(agent.get), expected, strict=False)) == expected
 
 
 def check_join_tokens_are_redeemed(agent, secrets):

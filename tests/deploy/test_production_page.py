@@ -51,7 +51,7 @@ def site(tmp_path):
 def statuses(site, token):
     """Return the status codes with which the nodes respond to a scrape."""
     context, found = ssl.create_default_context(cafile=site.workdir / "ca.pem"), set()
-    context.verify_flags |= ssl.VERIFY_X509_STRICT  # the default from Python 3.13
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
     for address in site.machines.keys() - {MONITOR}:
         with site.network.inside(), closing(HTTPSConnection(address, 4646, timeout=10, context=context)) as connection:
             connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {token}"})

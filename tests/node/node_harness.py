@@ -94,12 +94,12 @@ class NodeHarness:
             self.cipher.forget_answer(peer)
         return self.cipher.payload_max(peer, len(self.engine.local.record.raw))
 
-    def meet(self, other: "NodeHarness") -> None:
+    def meet(self, other: NodeHarness) -> None:
         """Add another node's record, as after its introduction."""
         packet = Packet((), (Claim(other.engine.local.record),))
         self.driver.perform(self.engine.handle_packet(self.driver.now, other.identity.id, packet))
 
-    def deliver(self, *others: "NodeHarness") -> int:
+    def deliver(self, *others: NodeHarness) -> int:
         """Deliver every sent datagram to its address; return how many there were."""
         sent, self.datagrams.sent = self.datagrams.sent, []
         for datagram, to in sent:

@@ -30,7 +30,7 @@ async def _forward(port: int, stream: trio.SocketStream) -> None:
         async with await trio.open_tcp_stream("127.0.0.1", port) as onward, trio.open_nursery() as nursery:
             nursery.start_soon(carry, stream, onward)
             nursery.start_soon(carry, onward, stream)
-    except* (OSError, trio.BrokenResourceError):
+    except* OSError, trio.BrokenResourceError:
         pass
 
 

@@ -93,7 +93,7 @@ def test_declared_versions_work(tmp_path, version, choose):
 @pytest.mark.long
 @pytest.mark.end_to_end
 def test_wheel_works_with_the_newest_releases(tmp_path):
-    """Install as a user would, without the lock file. Some releases, such as Quart 0.23, need a recent Python."""
+    """Install as a user would, without the lock file."""
     run = partial(run_in, tmp_path)
     source, python = tmp_path / "source", tmp_path / "environment" / "bin" / "python"
     ignored = shutil.ignore_patterns(".*", "__pycache__", "*.egg-info", "build", "dist", "docs", "site", "tests")

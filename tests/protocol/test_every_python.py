@@ -1,6 +1,6 @@
 """The wire format is the same under every installed Python: characters, golden bytes and examples, with any hash seed.
 
-The test looks for python3.11 and later on the path, at pyenv's, and among those that SHOAL_PYTHONS names, separated as
+The test looks for python3.15 and later on the path, at pyenv's, and among those that SHOAL_PYTHONS names, separated as
 in PATH. Each gets its own environment, because the compiled libraries of one Python do not load in another.
 """
 

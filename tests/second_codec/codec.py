@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Mapping
 from hashlib import blake2b
 from types import MappingProxyType
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import msgpack
 from nacl import bindings as sodium
@@ -38,7 +38,7 @@ class Value(NamedTuple):
 class Many(NamedTuple):
     """An array of at most `most` items of one schema, with a further condition."""
 
-    item: "Schema"
+    item: Schema
     most: int
     allows: Callable[[Any], object] = lambda _: True
 
@@ -46,14 +46,14 @@ class Many(NamedTuple):
 class Fields(NamedTuple):
     """An array of named fields. Trailing fields that have a default may be missing."""
 
-    fields: dict[str, "Schema"]
+    fields: dict[str, Schema]
     defaults: Mapping[str, Any] = MappingProxyType({})
     grows: bool = True  # later versions may add fields
     bare: bool = False  # an array of one is written as its item
     hints: tuple[str, ...] = ()  # fields for which an invalid value counts as absent
 
 
-Schema: TypeAlias = Value | Many | Fields
+type Schema = Value | Many | Fields
 
 
 def read(schema: Schema, value: Any) -> Any:
@@ -215,7 +215,7 @@ TYPES["response_payload"] = _bytes(0, 65_536)
 QUERY: Final = fields("id:u63 ltime:u63 name:query_name payload:query_payload")
 RESPONSE: Final = fields("id:u63 payload:response_payload", defaults={"payload": None})
 
-Table: TypeAlias = dict[int, tuple[str, Fields]]
+type Table = dict[int, tuple[str, Fields]]
 PACKET: Final[Table] = {
     1: ("ping", fields("number:u32")),
     2: ("ack", fields("number:u32 view_hash:u64", defaults={"view_hash": None})),

@@ -76,7 +76,7 @@ class Fleet:
     def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
         """Ignore world events."""
 
-    def measure(self, workload: Callable[["Fleet"], None]) -> Outcome:
+    def measure(self, workload: Callable[[Fleet], None]) -> Outcome:
         """Run a workload until every running node has every change."""
         self._changes.clear()
         self._longest_s = 0.0

@@ -8,7 +8,7 @@ from pathlib import Path
 from shutil import which
 
 TIMEOUT_S = 60
-VERSIONS = range(11, 16)
+VERSIONS = range(15, 17)
 NAMED = os.environ.get("SHOAL_PYTHONS", "").split(os.pathsep)
 
 

@@ -3,12 +3,10 @@
 import sys
 from collections.abc import Callable
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from shoal.node.runtime.scheduler import Steps
 from tests.support.memo_check import unchecked
-
-T = TypeVar("T")
 
 
 def count_lines(act: Callable[[], object]) -> int:
@@ -31,7 +29,7 @@ def count_lines(act: Callable[[], object]) -> int:
     return count
 
 
-def finish(steps: Steps[T]) -> T:
+def finish[T](steps: Steps[T]) -> T:
     """Run all steps; return their result."""
     try:
         while True:

@@ -46,7 +46,7 @@ rect{{fill:var(--panel);stroke:var(--line)}}
 """
 
 
-def start(command: list[str], environ: dict[str, str]) -> tuple["subprocess.Popen[bytes]", int]:
+def start(command: list[str], environ: dict[str, str]) -> tuple[subprocess.Popen[bytes], int]:
     """Start a command on a terminal; return it, and where its output can be read."""
     reading, writing = pty.openpty()
     fcntl.ioctl(writing, termios.TIOCSWINSZ, struct.pack("HHHH", 60, COLUMNS, 0, 0))

@@ -185,7 +185,7 @@ def _boot_time() -> int:
 
     try:
         return int(psutil.boot_time())
-    except (OSError, RuntimeError):  # RuntimeError: /proc/stat has no boot time
+    except OSError, RuntimeError:  # RuntimeError: /proc/stat has no boot time
         return 0
 
 
@@ -194,7 +194,7 @@ def _process_count() -> int:
 
     try:
         return len(psutil.pids())
-    except (OSError, IndexError):  # IndexError: /proc is an empty directory
+    except OSError, IndexError:  # IndexError: /proc is an empty directory
         return 0
 
 

@@ -7,7 +7,6 @@ the catalog synthesizes it, with the member's gossip port.
 from collections.abc import Callable, Iterator
 from itertools import chain
 from operator import itemgetter
-from typing import TypeVar
 
 from shoal.api.consul.query_options import NEAR_SELF, Options
 from shoal.api.facade import Facade
@@ -19,7 +18,6 @@ from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
 
-Listed = TypeVar("Listed")
 NodeFilter = Callable[[CatalogNode], bool]
 
 
@@ -102,7 +100,7 @@ class Directory:
             yield
         return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(found, itemgetter(0)))))
 
-    def _ordered(self, items: list[Listed], node_of: Callable[[Listed], CatalogNode]) -> Steps[list[Listed]]:
+    def _ordered[Listed](self, items: list[Listed], node_of: Callable[[Listed], CatalogNode]) -> Steps[list[Listed]]:
         """Sort by distance if `near` names a node with a coordinate. Nodes without one come last."""
         near = self._options.near
         source = (near, self._options.datacenter)

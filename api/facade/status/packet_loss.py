@@ -55,10 +55,10 @@ class Count(msgspec.Struct):
     lost: int = 0
     recently_lost: int = 0
 
-    def __add__(self, other: "Count") -> "Count":
+    def __add__(self, other: Count) -> Count:
         return Count(self.sent + other.sent, self.lost + other.lost, self.recently_lost + other.recently_lost)
 
-    def __sub__(self, other: "Count") -> "Count":
+    def __sub__(self, other: Count) -> Count:
         return Count(self.sent - other.sent, self.lost - other.lost, self.recently_lost - other.recently_lost)
 
     def __str__(self) -> str:
@@ -78,7 +78,7 @@ class Count(msgspec.Struct):
         """Return whether clearly more than the tolerated share is lost."""
         return self.share >= NOTICE_SHARE and self.evidence_against(TOLERATED_SHARE) >= evidence_min
 
-    def stands_out_from(self, rest: "Count", evidence_min: float) -> bool:
+    def stands_out_from(self, rest: Count, evidence_min: float) -> bool:
         """Return whether these probes are lossy, and clearly more so than the rest."""
         if not self.is_lossy(evidence_min) or self.share <= rest.share:
             return False

@@ -78,7 +78,7 @@ class HypercornConnections:
 
     def open(
         self, transport: Transport, listener: Listener, client: tuple[str, int], server: tuple[str, int]
-    ) -> "HypercornConnection":
+    ) -> HypercornConnection:
         """Wrap an accepted connection."""
         scope = {"scheme": listener.scheme, "client": client, "server": server, "state": listener.state}
         return HypercornConnection(transport, listener, scope, self._requests)

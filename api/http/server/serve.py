@@ -87,7 +87,7 @@ class _Server:
             try:
                 for _ in range(ACCEPTED_AT_ONCE_MAX):
                     self._start(endpoint, nursery, listener.accept()[0])
-            except (BlockingIOError, ConnectionError):
+            except BlockingIOError, ConnectionError:
                 continue
             except OSError as error:
                 _log.warning("HTTP cannot accept connections: %s", error.strerror)

@@ -66,7 +66,7 @@ class Transport(Protocol):
 def _has_input(connection: socket) -> bool:
     try:
         return bool(connection.recv(1, MSG_PEEK))
-    except (OSError, ValueError):  # nothing has arrived, or the connection is closed
+    except OSError, ValueError:  # nothing has arrived, or the connection is closed
         return False
 
 

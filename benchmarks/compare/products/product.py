@@ -80,7 +80,7 @@ class Product(ABC):
     def parse(self, line: str) -> Observation | None:
         """Parse a line of output into an observation of another node, or return None."""
 
-    def with_api(self) -> "Product":
+    def with_api(self) -> Product:
         """Return the product configured so that every node serves its client API."""
         return self
 

@@ -40,7 +40,7 @@ class SyncSide:
     engine: Engine
     verifier: Verifier
 
-    def begin(self, peer: "SyncSide", stage: SyncStage) -> PushPullSync:
+    def begin(self, peer: SyncSide, stage: SyncStage) -> PushPullSync:
         """Begin a sync with the other side."""
         return PushPullSync(self.engine.context, peer.author.id, self.engine.updates, self.engine.keys, stage)
 

@@ -102,7 +102,7 @@ def _rewrite(what: What, file: Path, given: dict[str, Any], notes: list[str]) ->
             fields = {key: value for key, value in check.items() if key != "service_id"}
             table += _format_table(["service", "checks"], fields)
         table.encode()  # raises for a lone surrogate, which JSON allows
-    except (RecursionError, UnicodeError):
+    except RecursionError, UnicodeError:
         raise ConfigError(f"in {file}: it is nested too deeply, or is not valid Unicode") from None
     return table, _read(what, file, read_toml(table, file), is_toml=True)[1]
 

@@ -58,6 +58,6 @@ def _read_valid_certificates(path: Path) -> str:
     pem = "".join(all_certificates(read_certificates(path, BUNDLE_SIZE_MAX)))
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
-    except (ssl.SSLError, ValueError):  # ValueError: no certificate is complete
+    except ssl.SSLError, ValueError:  # ValueError: no certificate is complete
         raise BadPem(f"{path} contains a damaged certificate: replace the file") from None
     return pem

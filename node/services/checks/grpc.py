@@ -170,7 +170,7 @@ class _Call:
                 if not data or received > RECEIVED_MAX:
                     raise CallFailed("Unavailable", "transport is closing" if not data else "the response is too long")
                 is_complete = await self._feed(bytes(data))
-        except (h2.exceptions.ProtocolError, trio.BrokenResourceError):
+        except h2.exceptions.ProtocolError, trio.BrokenResourceError:
             raise CallFailed("Unavailable", "connection closed") from None
         return self._read_response()
 

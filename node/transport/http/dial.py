@@ -125,7 +125,7 @@ async def _find_service(name: str) -> int:
         return port
     try:
         return await run_in_thread(socket.getservbyname, name.lower(), "tcp")
-    except (OSError, ValueError):  # ValueError: characters that no service name has
+    except OSError, ValueError:  # ValueError: characters that no service name has
         raise ValueError(f"address tcp/{name}: unknown port") from None
 
 

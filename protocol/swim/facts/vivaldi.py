@@ -22,7 +22,6 @@ Differences from Serf:
 
 from collections import deque
 from collections.abc import Sequence
-from functools import reduce
 from math import hypot, isfinite
 from operator import add, sub
 from random import Random
@@ -78,7 +77,7 @@ class Coordinate(msgspec.Struct, frozen=True):
     height: float = HEIGHT_MIN_S
 
     @classmethod
-    def decode(cls, raw: bytes) -> "Coordinate":
+    def decode(cls, raw: bytes) -> Coordinate:
         """Parse the output of `encode`.
 
         Raises:
@@ -110,17 +109,17 @@ class Coordinate(msgspec.Struct, frozen=True):
             and 0.0 <= self.height <= COMPONENT_MAX_S
         )
 
-    def distance_s(self, other: "Coordinate") -> float:
+    def distance_s(self, other: Coordinate) -> float:
         """Estimate the round-trip time to another coordinate. The result is symmetric and never negative."""
         distance = self.spring_s(other)
         adjusted = distance + (self.adjustment + other.adjustment)
         return adjusted if adjusted > 0.0 else distance
 
-    def spring_s(self, other: "Coordinate") -> float:
+    def spring_s(self, other: Coordinate) -> float:
         """Return the distance without adjustments."""
         return hypot(*_difference(self.vec, other.vec)) + (self.height + other.height)
 
-    def shift_s(self, other: "Coordinate") -> float:
+    def shift_s(self, other: Coordinate) -> float:
         """Return an upper bound on how much any distance changes when a node moves between two coordinates."""
         return (
             hypot(*_difference(self.vec, other.vec))
@@ -197,8 +196,7 @@ class Vivaldi:
     def _adjust(self, own: Coordinate, theirs: Coordinate, rtt_s: float) -> Coordinate:
         """Update the adjustment from the residual. Dividing by the full window damps the first few samples."""
         self._window.append((_bounded(rtt_s - own.spring_s(theirs)), rtt_s))
-        # not sum(): from Python 3.12 on it rounds differently, which would change simulated runs
-        adjustment = reduce(add, [surprise for surprise, _ in self._window]) / (2.0 * WINDOW)
+        adjustment = sum([surprise for surprise, _ in self._window]) / (2.0 * WINDOW)
         return Coordinate(own.vec, own.error, adjustment, own.height)
 
     def _fall(self, own: Coordinate) -> Coordinate:
@@ -218,11 +216,11 @@ class Vivaldi:
             difference = tuple(self._rng.gauss(0.0, 1.0) for _ in own.vec)
             length = hypot(*difference) or 1.0
         step = force_s / length
-        return tuple(map(add, own.vec, map(step.__mul__, difference))), height
+        return tuple(map(add, own.vec, map(step.__mul__, difference), strict=False)), height
 
 
 def _difference(from_vec: Sequence[float], to_vec: Sequence[float]) -> tuple[float, ...]:
-    return tuple(map(sub, from_vec, to_vec))  # map runs in C, which matters with cold caches
+    return tuple(map(sub, from_vec, to_vec, strict=False))  # map runs in C, which matters with cold caches
 
 
 def _bounded(surprise_s: float) -> float:

@@ -78,7 +78,7 @@ Done = Callable[[float, DeliveryError | None], None]
 class Transfer(msgspec.Struct, eq=False):
     """One body on its way to one member."""
 
-    channel: "_Channel"
+    channel: _Channel
     number: int
     body: bytes
     deadline: float

@@ -52,7 +52,7 @@ class Alert(msgspec.Struct):
     resolved_at: float | None = None
 
     @classmethod
-    def of(cls, member: MemberView, cluster_id: str) -> "Alert":
+    def of(cls, member: MemberView, cluster_id: str) -> Alert:
         """Return a member's alert. The labels come from its signed record, so they are equal on all agents."""
         name = member.name.removesuffix(f"~{member.id[-SUFFIX_LENGTH:]}")
         labels = {
@@ -65,7 +65,7 @@ class Alert(msgspec.Struct):
         return cls(labels, {"summary": f"Member {name} has failed", "address": str(member.address)}, time.time())
 
     @classmethod
-    def of_service(cls, key: ServiceKey, outage: Outage, cluster_id: str) -> "Alert":
+    def of_service(cls, key: ServiceKey, outage: Outage, cluster_id: str) -> Alert:
         """Return the alert of a service that is down in a datacenter, or of the datacenter itself."""
         labels = {"alertname": DATACENTER_ALERT_NAME, "cluster": cluster_id, "datacenter": key.datacenter}
         summary = f"Datacenter {key.datacenter} is down or unreachable"

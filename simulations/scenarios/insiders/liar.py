@@ -63,8 +63,8 @@ def hijacks(run: Run) -> Iterator[str]:
                 yield f"{observer.name} stores a record of {subject.name} that is not its latest"
         for member in observer.engine.membership:
             entry = member.entry
-            held_words = (entry.record, *entry.accusations, *((entry.eviction,) if entry.eviction else ()))
-            if any(word.raw in forged for word in held_words):
+            held_words = (entry.record, entry.eviction, *entry.accusations)
+            if any(word is not None and word.raw in forged for word in held_words):
                 yield f"{observer.name} stores a forged statement about {member.record.name}"
 
 

@@ -1,4 +1,4 @@
-"""Builds container images without a daemon or a registry. Debian's Python stands in for the Dockerfile's base image."""
+"""Builds container images without a daemon or a registry. Debian with conda-forge's Python stands in for the base."""
 
 import json
 import os
@@ -11,10 +11,12 @@ from pathlib import Path
 import pytest
 
 from tests.deploy.packages import BUILD_TIMEOUT_S, CACHE
+from tests.support import ROOT
 from tests.support.programs import run
 from tests.support.surroundings import download_environ
 
 BASE = "localhost/python"
+PYTHON = (ROOT / ".python-version").read_text().strip()
 CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 SEARCH_PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -76,18 +78,30 @@ def open_builder():
 
 def _fetch_debian(scratch):
     """Return an archive of a minimal Debian with Python, which is cached between runs."""
-    archive = CACHE / "debian.tar"
+    archive = CACHE / f"debian-python{PYTHON}.tar"
     if archive.exists():
         return archive
     tree = scratch / "debian"
-    options = ("--variant=minbase", "--include=python3-venv,ca-certificates")
+    options = ("--variant=minbase", "--include=ca-certificates")
     made = run(
         "unshare", "--mount", "debootstrap", *options, "stable", tree, env=download_environ(), timeout_s=BUILD_TIMEOUT_S
     )
     if made.returncode:
         pytest.skip(f"debootstrap could not fetch Debian: {made.stdout[-300:]}{made.stderr[-300:]}")
+    _install_python(tree / "usr" / "local", scratch)
     CACHE.mkdir(parents=True, exist_ok=True)
     draft = archive.with_suffix(f".{os.getpid()}")
     run("tar", "--create", "--file", draft, "--exclude=./var/cache/apt", "--directory", tree, ".", check=True)
     shutil.rmtree(tree)
     return draft.replace(archive)
+
+
+def _install_python(target, scratch):
+    """Install Python where the Dockerfile's base has it, and have it trust the image's CAs."""
+    staged = scratch / "python"
+    create = ("micromamba", "create", "--quiet", "--yes", "--always-copy", "--override-channels", "-c", "conda-forge")
+    places = ("--prefix", staged, "--relocate-prefix", "/usr/local")
+    run(*create, *places, f"python={PYTHON}", env=download_environ(), timeout_s=BUILD_TIMEOUT_S, check=True)
+    (staged / "ssl" / "cert.pem").unlink()
+    (staged / "ssl" / "cert.pem").symlink_to(CERTIFICATES)
+    shutil.copytree(staged, target, symlinks=True, dirs_exist_ok=True)

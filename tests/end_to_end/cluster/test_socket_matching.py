@@ -85,7 +85,7 @@ def serves_http(host, port=HTTP):
 def serves_dns(host, send, timeout_s):
     try:
         return bool(send(dns.message.make_query("n1.node.consul", "A"), host, timeout_s, DNS).answer)
-    except (ConnectionError, EOFError, dns.exception.Timeout):
+    except ConnectionError, EOFError, dns.exception.Timeout:
         return False
 
 

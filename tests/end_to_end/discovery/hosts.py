@@ -18,7 +18,7 @@ REQUEST_INTERVAL_S = 0.1
 class Host:
     """An agent with its own address. Its HTTP listeners are on the loopback interface of its namespace."""
 
-    def __init__(self, site: "Site", number: int, options: tuple[str, ...]) -> None:
+    def __init__(self, site: Site, number: int, options: tuple[str, ...]) -> None:
         self._site = site
         self._number = number
         self._address = address_of(number)

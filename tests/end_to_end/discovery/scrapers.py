@@ -26,7 +26,7 @@ def running_scraper(command: list[str], directory: Path, port: int) -> Iterator[
             pytest.fail(f"it ended: {(directory / 'log').read_text(errors='replace')[-2000:]}")
         try:
             targets()
-        except (OSError, ValueError):  # plain text of a Prometheus that is still starting
+        except OSError, ValueError:  # plain text of a Prometheus that is still starting
             return False
         return True
 

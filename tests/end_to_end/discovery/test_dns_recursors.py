@@ -131,5 +131,5 @@ def test_agent_resolves_whatever_dnsmasq_does(dnsmasq, group, transport):
     ours = trio.run(run_rows, start_agent, rows, is_tcp, clock=trio.testing.MockClock(autojump_threshold=IDLE_S))
     for row in rows:
         print_figure(f"{transport} {' '.join(row):40} dnsmasq {sum(theirs[row])}, Shoal {sum(ours[row])} of {LOOKUPS}")
-    assert [row for row in rows if any(map(bool.__gt__, theirs[row], ours[row]))] == []
+    assert [row for row in rows if any(map(bool.__gt__, theirs[row], ours[row], strict=True))] == []
     assert [row for row in rows if not all(ours[row])] == [row for row in rows if set(row) <= set(BROKEN)]

@@ -27,7 +27,7 @@ async def server(serve: Serve) -> AsyncIterator[Address]:
         async def handle(stream: trio.SocketStream) -> None:
             try:
                 await serve(stream)
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
 
         (listener, *_) = await trio.open_tcp_listeners(0, host="127.0.0.1")

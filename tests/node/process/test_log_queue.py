@@ -171,7 +171,7 @@ def test_pipe_with_capacity_needs_no_thread(monkeypatch: pytest.MonkeyPatch) -> 
     with os.fdopen(reading) as reader, os.fdopen(writing, "w") as writer:
         try:
             os.pwritev(writing, [b" "], -1, os.RWF_NOWAIT)
-        except (OSError, AttributeError, NotImplementedError):
+        except OSError, AttributeError, NotImplementedError:
             pytest.skip("this system has no non-blocking write to a blocking pipe")
         monkeypatch.setattr(sys, "stdout", writer)
         log.configure("info", as_json=True)

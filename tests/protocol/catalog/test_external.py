@@ -86,7 +86,7 @@ def test_node_with_a_mutated_field_is_decoded_or_malformed(index: int, value: An
     fields[index] = value
     try:
         ExternalNode.decode(pack(fields))
-    except (MalformedMessage, OverflowError):  # the second from encoding a number that is too large
+    except MalformedMessage, OverflowError:  # the second from encoding a number that is too large
         pass
 
 

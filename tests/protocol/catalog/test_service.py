@@ -117,7 +117,7 @@ def test_service_beyond_its_bounds_is_refused(beyond: dict[str, Any]) -> None:
     assert len(str(refused.value)) < 500
     try:
         data = service.encode()
-    except (OverflowError, UnicodeEncodeError):
+    except OverflowError, UnicodeEncodeError:
         return
     with pytest.raises(MalformedMessage):
         Service.decode(service.id, data)

@@ -111,11 +111,11 @@ class Node:
         """The node's id."""
         return self.identity.id
 
-    def seal(self, peer: "Node", payload: bytes = b"payload") -> bytes:
+    def seal(self, peer: Node, payload: bytes = b"payload") -> bytes:
         """Encrypt a payload for a peer."""
         return self.gate.seal(peer.id, peer.identity.public_key, payload, self.record.raw)
 
-    def learn(self, *others: "Node") -> None:
+    def learn(self, *others: Node) -> None:
         """Add the others' keys, as after a join."""
         for other in others:
             self.keys[other.id] = other.identity.public_key

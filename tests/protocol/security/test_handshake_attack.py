@@ -338,7 +338,7 @@ def test_handshake_survives_mutated_bytes(bit: int, which: str) -> None:
         carry("proof", proof, responder)
         accept = initiator.accept() if initiator.state is HandshakeState.DECIDING else b""
         carry("accept", accept or b"\x00", responder)
-    except (MalformedMessage, HandshakeFailed):
+    except MalformedMessage, HandshakeFailed:
         pass
     changed = responder if which != "answer" else initiator
     assert changed.channel is None

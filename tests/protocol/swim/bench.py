@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from random import Random
-from typing import TypeVar
 
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
@@ -20,8 +19,6 @@ from tests.protocol.wire.sample import Author, author
 ME, PEER, SUBJECT, ACCUSER = author(1), author(2), author(3), author(4)
 FIRST = 5
 """The incarnation of every member's first record."""
-
-E = TypeVar("E")
 
 
 def profile_of(who: Author, *, start: int = 1, tags: dict[str, str] | None = None, license_id: str = "") -> Profile:
@@ -84,7 +81,7 @@ def advance(engine: Engine, until: float) -> list[Effect]:
     return effects
 
 
-def only(kind: type[E], effects: list[Effect]) -> list[E]:
+def only[E](kind: type[E], effects: list[Effect]) -> list[E]:
     """Return the effects of one kind."""
     return [effect for effect in effects if isinstance(effect, kind)]
 

@@ -41,7 +41,7 @@ def is_running(pid: int) -> bool:
     if sys.platform == "linux":  # this is polled, and starting `ps` is expensive
         try:
             return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] != b"Z"
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
     state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, check=False).stdout.strip()
     return bool(state) and not state.startswith(b"Z")

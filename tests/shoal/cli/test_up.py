@@ -28,13 +28,13 @@ Start = Callable[..., "Up"]
 class Up:
     """A running `shoal up` and the lines it printed."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]", output: int, temp_dir: Path) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], output: int, temp_dir: Path) -> None:
         self.process = process
         self.temp_dir = temp_dir
         self.text = ""
         self._output = output
 
-    def read_until(self, pattern: str) -> "re.Match[str]":
+    def read_until(self, pattern: str) -> re.Match[str]:
         """Read on until the text matches."""
         deadline = monotonic() + PATIENCE_S
         while not (found := re.search(pattern, self.text, re.MULTILINE)):

@@ -210,7 +210,7 @@ def test_retry_without_a_pause_does_not_hang():
         while True:
             try:
                 await asyncio.to_thread(print)
-            except (Exception, asyncio.CancelledError):
+            except Exception, asyncio.CancelledError:
                 continue
 
     with pytest.raises(shoal.InvalidRequest, match="cannot be simulated"):

@@ -70,7 +70,7 @@ async def serving(
             if head := await read_request(stream, server):
                 await answer(stream, head)
             await stream.aclose()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             await trio.aclose_forcefully(stream)
 
     async with trio.open_nursery() as nursery:
