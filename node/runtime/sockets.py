@@ -8,12 +8,18 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
+import trio
+
 from shoal.protocol.address import Address
 
 BACKLOG = 256
 """Connections that the kernel queues until they are accepted."""
 BIND_ATTEMPTS = 16
 """For port 0: the port that the kernel picks for UDP may be in use for TCP."""
+KERNEL_UNSENT_SIZE_MAX = 128 << 10
+"""Unsent bytes that the kernel may hold for a connection. It would take megabytes, outside the agent's budgets."""
+TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+"""Builds of Python for old Linux systems, such as conda-forge's, lack the name. Trio then does not set it either."""
 
 _log = logging.getLogger("shoal.agent")
 
@@ -93,6 +99,12 @@ def bind_socket(
         opened.close()
         raise
     return opened
+
+
+def limit_unsent(connection: socket.socket | trio.SocketStream) -> None:
+    """Make writes wait for a peer that does not read, instead of filling the kernel's buffer."""
+    with suppress(OSError):  # not every system has the option
+        connection.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, KERNEL_UNSENT_SIZE_MAX)
 
 
 def bind_both(

@@ -18,7 +18,7 @@ from shoal.node.runtime.endpoint import accept_stream
 from shoal.node.runtime.host import current_host, random_bytes
 from shoal.node.runtime.keepalive import enable_keepalive
 from shoal.node.runtime.shortage import find_shortage
-from shoal.node.runtime.sockets import family_of
+from shoal.node.runtime.sockets import family_of, limit_unsent
 from shoal.node.transport.address_conflict import AddressConflict
 from shoal.node.transport.connection import ConnectionEnded, StreamConnection, name_peer
 from shoal.node.transport.contact_refusals import ContactRefusals
@@ -239,6 +239,7 @@ class StreamServer:
     async def _run(
         self, stream: trio.SocketStream, number: int, connection: StreamConnection, dialled: Dial | None = None
     ) -> None:
+        limit_unsent(stream)
         self._connections[number] = connection
         try:
             connection.scope.deadline = trio.current_time() + STREAM_LONGEST_S

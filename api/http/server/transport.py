@@ -4,7 +4,6 @@ The plain transport uses a non-blocking socket directly, because every read and 
 loop iteration.
 """
 
-import socket as sockets
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
@@ -14,6 +13,7 @@ from typing import Final, Protocol
 import trio
 
 from shoal.node.runtime.scheduler import ScheduledStream, yield_if_busy
+from shoal.node.runtime.sockets import limit_unsent
 
 RECEIVE_SIZE_MAX: Final = 64 << 10
 SEND_S: Final = 600.0
@@ -28,8 +28,6 @@ RECORDS_SIZE_MAX: Final = 256 << 10
 """Bytes encrypted at once. The client has `SEND_S` to read them."""
 CIPHERTEXT_SIZE_MAX: Final = 16 << 10
 """Encrypted bytes read at once. OpenSSL keeps a buffer for the largest read until the connection closes."""
-KERNEL_UNSENT_SIZE_MAX: Final = 128 << 10
-"""Unsent bytes that the kernel may hold. It would take megabytes of each response, outside the agent's budget."""
 TLS_HANDSHAKE_RECORD: Final = b"\x16"
 """The first byte that a TLS client sends. No HTTP request can start with it."""
 
@@ -78,8 +76,7 @@ class PlainTransport:
         self.receive_size = receive_size
         if connection.family != AF_UNIX:
             connection.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
-            with suppress(AttributeError, OSError):  # not every system has it; Trio sets it for TLS
-                connection.setsockopt(IPPROTO_TCP, sockets.TCP_NOTSENT_LOWAT, KERNEL_UNSENT_SIZE_MAX)
+            limit_unsent(connection)
         self._socket = connection
         self._is_new = True
 
@@ -156,6 +153,7 @@ class TlsTransport:
         self._raw_socket = connection
         self._socket = trio.socket.from_stdlib_socket(connection)
         below = _CiphertextStream(trio.SocketStream(self._socket))
+        limit_unsent(connection)
         self._stream = trio.SSLStream(below, context, server_side=True, https_compatible=True)
         self._plaintext = ScheduledStream(self._stream)
 

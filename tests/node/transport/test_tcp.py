@@ -3,7 +3,9 @@
 import errno
 import os
 import socket
+import sys
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from functools import partial
 from typing import cast
 
@@ -355,3 +357,15 @@ async def test_descriptor_exhaustion_is_logged_once_and_the_node_recovers(
     nursery.cancel_scope.cancel()
     assert listener.accepted_count > 200
     assert [record.getMessage() for record in caplog.records] == ["cannot accept a stream: Too many open files"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the option does not limit what a send accepts")
+async def test_kernel_holds_little_for_a_peer_that_does_not_read(served):
+    async with await connect(served.address, DONE_WITHIN_S):
+        await until(lambda: served.server._connections)
+        (connection,) = served.server._connections.values()
+        held = 0
+        with socket.socket(fileno=os.dup(connection._stream.socket.fileno())) as accepted, suppress(BlockingIOError):
+            while True:
+                held += accepted.send(bytes(64 << 10), socket.MSG_DONTWAIT)
+    assert 0 < held < 1 << 20
