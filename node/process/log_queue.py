@@ -16,6 +16,7 @@ with the count at the position of the gap.
 
 Waking the thread and waiting for it costs more than the rest of a record. The agent's own handler therefore writes
 directly while its queue is empty, if the output is a pipe or the journal and the kernel can promise not to block.
+That needs `os.RWF_NOWAIT`, which the Python in the Debian package lacks.
 
 While no thread can be started, callers write the records themselves, as long as the output is a descriptor that is
 ready. The records of other handlers stay queued.

@@ -4,6 +4,7 @@ The next start deletes the file before it hands out any item, so a crash can los
 queue has a file of its own, so that a release that does not know the queue leaves it alone.
 """
 
+import builtins
 import logging
 from pathlib import Path
 
@@ -16,7 +17,7 @@ class BacklogFile[T](msgspec.Struct, frozen=True):
     """A JSON file in the data directory. Its methods block, and log a failure instead of raising it."""
 
     name: str
-    type: type[T]
+    type: builtins.type[T]
     description: str
     """What the items are, as a plural for the log."""
     log: logging.Logger
