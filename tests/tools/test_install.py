@@ -236,12 +236,21 @@ def test_locked_release_is_installed_after_one_failed_request(project, index, pa
 
 
 @pytest.mark.parametrize(
-    ("path", "statuses"), [(PAGE, [502, 502]), (PAGE, [401] * 9), (WHEEL, [401] * 9), (PAGE, [404]), (PAGE, [200])]
+    ("path", "statuses"), [(PAGE, [504, 504]), (PAGE, [401] * 9), (WHEEL, [401] * 9), (PAGE, [404]), (PAGE, [200])]
 )
 def test_index_that_fails_is_named_without_credentials(project, index, path, statuses):
     """The 200 is an empty page."""
     index.faults[path] = list(statuses)
     assert_blames_the_index(project.install(), project, index)
+
+
+def test_status_is_named_after_pip_has_retried_it(project, index):
+    """Unlike a 504, a 502 is retried by pip itself, which then reports it in other words."""
+    project.source["PIP_RETRIES"] = "1"
+    index.faults[PAGE] = [502] * 9
+    done = project.install()
+    assert_blames_the_index(done, project, index)
+    assert "502" in done.stderr.splitlines()[-1]
 
 
 @pytest.mark.parametrize("path", [PAGE, WHEEL])
@@ -252,7 +261,7 @@ def test_index_that_asks_for_a_long_wait_is_named(project, index, path):
 
 def test_optional_package_is_not_left_out_because_the_index_fails(project, index):
     project.pin_wheel("gevent")
-    index.faults["/simple/gevent/"] = [502, 502]
+    index.faults["/simple/gevent/"] = [504, 504]
     assert_blames_the_index(project.install(), project, index)
 
 
