@@ -14,7 +14,8 @@ from urllib.parse import quote_from_bytes, unquote
 
 from shoal.node.runtime.http_parser import h11
 
-_REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
+_REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus} | {413: b"Request Entity Too Large"}
+"""As in Go, and so in Consul and Nomad. Python has a newer phrase for 413."""
 _TARGET: Final = re.compile(rb"[^ \n]+ ([^ \n]+)")
 _ASCII: Final = bytes(range(128))
 

@@ -40,7 +40,7 @@ PHRASES: Final = {
     413: "Request Entity Too Large",
     500: "Internal Server Error",
 }
-"""The reason phrases of Go; Python 3.13 has another one for 413."""
+"""The reason phrases of Go; Python has another one for 413."""
 EITHER: Final = [
     ("GET", "/livez", 200),
     ("GET", "/readyz", 200),
