@@ -229,6 +229,7 @@ async def test_tls_negotiates_http2_and_requires_the_client_certificate(tmp_path
 
     async def livez(address, *identity):
         context = ssl.create_default_context(cafile=authority.certificate)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the test's CA has no key usage
         context.set_alpn_protocols(["h2"])
         if identity:
             context.load_cert_chain(*identity)
