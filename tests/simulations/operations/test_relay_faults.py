@@ -117,6 +117,25 @@ def test_a_slow_head_is_replaced(size, positions, delay_s):
     simulate(script, size)
 
 
+@pytest.mark.parametrize(("profile", "delay_s"), [("lan", 0.07), ("wan", 0.17)])
+def test_a_head_whose_delay_could_pass_for_collecting_is_replaced(batches, profile, delay_s):
+    """A head may hold back an ack while it collects changes, but this one is late without doing so."""
+
+    async def script(cluster):
+        await trio.sleep(30)
+        root, owner, *_ = in_ring_order(cluster.machines)
+        cluster.links.slow(root.name, delay_s=delay_s)
+        for _ in range(2):
+            batches.clear()
+            await time_deploy(owner, cluster.machines)
+            await trio.sleep(10)
+        heads = {to for sender, to, has_facts in batches if sender is owner.host and has_facts}
+        assert heads
+        assert root.node.local.id not in heads
+
+    simulate(script, 5, profile=profile)
+
+
 @simulated(nodes=5)
 async def test_a_head_that_has_recovered_is_used_again(cluster, batches):
     await trio.sleep(10)
