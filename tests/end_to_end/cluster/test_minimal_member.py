@@ -98,9 +98,9 @@ async def test_status_names_it_as_unable_to_report(minimal, join):
     async with join("a") as node:
         await until(lambda: len(node.members()) == 2 and not node.is_partial, 30)
         status = (await fetch(node.facade, "GET", "/v1/cluster/status")).json
+        assert_understood_everything(minimal)  # the stop can cut off a handshake, which then counts as failed
     assert (status["outdated"], status["unresponsive"]) == (["minimal"], [])
     assert [one["members"] for one in status["findings"] if one["kind"] == "versions-differ"] == [["minimal"]]
-    assert_understood_everything(minimal)
 
 
 def test_it_sends_and_receives_every_kind_of_change(cluster):
