@@ -50,10 +50,14 @@ def join(minimal, tmp_path):
     return open_beside
 
 
-def assert_understood_everything(agent):
+def assert_understood_messages(agent):
     assert re.findall(r"(?m)^shoal_unknown_messages_total.* [1-9].*", agent.metrics()) == []
-    assert agent.metric("shoal_handshakes_total", result="failed") == 0
     assert agent.drops("malformed") == agent.drops("bad_signature") == 0
+
+
+def assert_understood_everything(agent):
+    assert_understood_messages(agent)
+    assert agent.metric("shoal_handshakes_total", result="failed") == 0
 
 
 async def test_events_queries_and_messages_pass_it_by(minimal, join):
@@ -101,6 +105,7 @@ async def test_status_names_it_as_unable_to_report(minimal, join):
         assert_understood_everything(minimal)  # the stop can cut off a handshake, which then counts as failed
     assert (status["outdated"], status["unresponsive"]) == (["minimal"], [])
     assert [one["members"] for one in status["findings"] if one["kind"] == "versions-differ"] == [["minimal"]]
+    assert_understood_messages(minimal)
 
 
 def test_it_sends_and_receives_every_kind_of_change(cluster):
