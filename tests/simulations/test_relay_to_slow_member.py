@@ -69,3 +69,17 @@ def test_a_small_mtu_is_found_even_just_after_a_pause(pause_s):
     found_s = world.run_until(lambda: root.engine.path_condition(victim.id) is PathCondition.SMALL_MTU, 10.0, 0.01)
     assert found_s is not None
     assert found_s <= 2.0
+
+
+def test_each_owner_polls_a_stalled_head_of_the_datacenter_once_before_it_fails_over():
+    """All owners share that head, so polls that cannot have been answered yet multiply its backlog."""
+    fleet = Fleet(12, 0)
+    fleet.measure(Fleet.flip_everywhere)  # every owner proves the head's address
+    fleet.world.run(5.0)
+    head = fleet.nodes.pop(0)
+    inbound = Inbound(head)
+    fleet.world.watch(inbound, routine=True)
+    fleet.world.pause(head, 1.0)
+    fleet.flip_everywhere()
+    fleet.world.run(0.19)  # a failover takes at least a gossip interval
+    assert inbound.counts["polls"] == len(fleet.nodes)
