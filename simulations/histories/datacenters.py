@@ -153,7 +153,8 @@ class Datacenters:
         # A node that is still starting or joining, or whose catalog is full, cannot tell what it lacks.
         # It serves its own services early, but a member whose catalog it has yet to get may hold its external nodes.
         # A ping shows that a member is alive, and brings none of its catalog.
-        is_starting = self._truth.now < node.member.started_at + bounds.RESTARTED_NODE_S
+        began_at = max(node.member.started_at, node.run.first_peer_at)
+        is_starting = self._truth.now < began_at + bounds.RESTARTED_NODE_S
         has_had_all = view.missing.keys() <= {member.id for member in node.run.served_process}
         has_joined = node.has_had_peer and view.serves(node.member.service) and (has_had_all or not is_starting)
         may_be_full = self._truth.now <= node.run.full_at + self._truth.seconds(bounds.RECOVERY)

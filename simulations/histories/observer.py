@@ -50,6 +50,8 @@ class Run:
     """Whether the node had never been in a cluster when this process started."""
     follows_leave: bool = False
     """Whether the previous process ended with a leave."""
+    first_peer_at: float = -inf
+    """When it found a peer, if it knew none at its start."""
     was_ready: bool = False
     complete_at: float = -inf
     """When its view was last complete."""
@@ -325,7 +327,9 @@ class Observer:
             run.full_at = now
         if live or not view.is_partial:
             self.member.has_joined = self.was_in_cluster = True
-        self.has_had_peer |= bool(live)
+        if live and not self.has_had_peer:
+            self.has_had_peer = True
+            run.first_peer_at = now
 
     def is_new_process(self, member: Member) -> bool:
         """Return whether a member has been started since this node last served its services."""

@@ -79,3 +79,10 @@ def test_site_that_loses_its_uplink_before_the_first_sync_may_doubt_itself_brief
     """n1 has had a ping from n2, but lacks the external nodes of dc1 that n2 may have accepted meanwhile."""
     history = History.parse("wan 2 dc2=n2; reboot n1 n2; cut n1 n2; wait 45")
     assert not HistoryTrial.of(1, history).run().violations
+
+
+@pytest.mark.slow
+def test_node_that_joins_long_after_its_start_may_doubt_its_datacenter_until_its_first_sync():
+    """n1 has left, and remembers nobody. Until it has a peer's member list, it cannot know that it is alone in dc1."""
+    history = History.parse("wan 3 dc2=n2,n3; leave n1; wait 10; lose n2 n3; start n1; wait 76; start n2 n3; wait 20")
+    assert not HistoryTrial.of(1, history).run().violations
