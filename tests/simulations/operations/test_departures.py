@@ -90,6 +90,26 @@ async def test_member_that_stays_down_after_a_power_cut_fails_and_may_join_again
 
 
 @READERS
+@pytest.mark.parametrize("returns", [False, True])
+@simulated(nodes=3)
+async def test_failure_that_a_peer_reports_after_a_restart_is_heard_once_and_when_listed(cluster, returns, coalesce):
+    """The restarted node lists such a member as failed at once, although it goes on to check the report."""
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    await n1.stop()
+    await n3.lose()
+    await cluster.until(lambda: n2.statuses()["n3"] == "failed")
+    await n1.start()
+    feed = MemberFeed(n1.node.facade, coalesce=coalesce, from_start=True)
+    await cluster.until(lambda: n1.statuses().get("n3") == "failed")
+    assert heard(feed) == [(FAILED, n3.address)]
+    if returns:
+        await n3.start()
+    await trio.sleep(30)
+    assert heard(feed) == [(JOIN, n3.address)] * returns
+
+
+@READERS
 @pytest.mark.parametrize("is_reader_down", [False, True])
 @simulated(nodes=3)
 async def test_new_address_is_a_leave_and_a_join(cluster, is_reader_down, coalesce):
