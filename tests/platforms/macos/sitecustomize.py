@@ -174,6 +174,7 @@ def emulate():
     tempfile._O_TMPFILE_WORKS = False  # these two modules have already looked at what `os` offers
     shutil._copyxattr = lambda *_, **__: None
     selectors.DefaultSelector = selectors.PollSelector
+    os.process_cpu_count = os.cpu_count  # as `os` defines it where there is no `sched_getaffinity`
     for module, pattern in LINUX_ONLY.items():
         for name in filter(re.compile(pattern).fullmatch, dir(module)):
             delattr(module, name)
