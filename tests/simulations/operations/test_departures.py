@@ -110,6 +110,27 @@ async def test_failure_that_a_peer_reports_after_a_restart_is_heard_once_and_whe
 
 
 @READERS
+@simulated(nodes=3)
+async def test_host_that_is_rebuilt_while_a_restarted_node_checks_its_failure_stays_joined(cluster, coalesce):
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    await n1.stop()
+    await n3.lose()
+    await cluster.until(lambda: n2.statuses()["n3"] == "failed")
+    await n1.start()
+    feed = MemberFeed(n1.node.facade, coalesce=coalesce, from_start=True)
+    await cluster.until(lambda: n1.statuses().get("n3") == "failed")
+    assert heard_of_address(feed, n3.address) == [FAILED]
+    n3.wipe()
+    await n3.start([n1])
+    kinds = []
+    for _ in range(150):
+        await trio.sleep(0.2)
+        kinds += heard_of_address(feed, n3.address)
+    assert kinds == [JOIN]
+
+
+@READERS
 @pytest.mark.parametrize("is_reader_down", [False, True])
 @simulated(nodes=3)
 async def test_new_address_is_a_leave_and_a_join(cluster, is_reader_down, coalesce):
