@@ -34,6 +34,19 @@ async def expel(issuer, member):
     assert (await issuer.http(f"/v1/peers/{id_of(member)}", "DELETE")).status < 300
 
 
+async def miss_a_failure(cluster, coalesce):
+    """Let n3 fail while n1 is stopped. Return the feed of n1's next run, once that lists the failure."""
+    n1, n2, n3 = cluster.machines
+    await trio.sleep(10)
+    await n1.stop()
+    await n3.lose()
+    await cluster.until(lambda: n2.statuses()["n3"] == "failed")
+    await n1.start()
+    feed = MemberFeed(n1.node.facade, coalesce=coalesce, from_start=True)
+    await cluster.until(lambda: n1.statuses().get("n3") == "failed")
+    return feed
+
+
 async def prune(issuer, member):
     id = id_of(member)
     await member.lose()
@@ -94,14 +107,8 @@ async def test_member_that_stays_down_after_a_power_cut_fails_and_may_join_again
 @simulated(nodes=3)
 async def test_failure_that_a_peer_reports_after_a_restart_is_heard_once_and_when_listed(cluster, returns, coalesce):
     """The restarted node lists such a member as failed at once, although it goes on to check the report."""
-    n1, n2, n3 = cluster.machines
-    await trio.sleep(10)
-    await n1.stop()
-    await n3.lose()
-    await cluster.until(lambda: n2.statuses()["n3"] == "failed")
-    await n1.start()
-    feed = MemberFeed(n1.node.facade, coalesce=coalesce, from_start=True)
-    await cluster.until(lambda: n1.statuses().get("n3") == "failed")
+    n3 = cluster.machines[2]
+    feed = await miss_a_failure(cluster, coalesce)
     assert heard(feed) == [(FAILED, n3.address)]
     if returns:
         await n3.start()
@@ -112,14 +119,8 @@ async def test_failure_that_a_peer_reports_after_a_restart_is_heard_once_and_whe
 @READERS
 @simulated(nodes=3)
 async def test_host_that_is_rebuilt_while_a_restarted_node_checks_its_failure_stays_joined(cluster, coalesce):
-    n1, n2, n3 = cluster.machines
-    await trio.sleep(10)
-    await n1.stop()
-    await n3.lose()
-    await cluster.until(lambda: n2.statuses()["n3"] == "failed")
-    await n1.start()
-    feed = MemberFeed(n1.node.facade, coalesce=coalesce, from_start=True)
-    await cluster.until(lambda: n1.statuses().get("n3") == "failed")
+    n1, _, n3 = cluster.machines
+    feed = await miss_a_failure(cluster, coalesce)
     assert heard_of_address(feed, n3.address) == [FAILED]
     n3.wipe()
     await n3.start([n1])
