@@ -24,8 +24,9 @@ def ui(session: Session, is_opened: bool) -> None:
     Example:
       shoal ui --open
     """
+    requires_token = _requires_token(session)  # comes first, because a request settles the URL's scheme
     url = f"{session.client.url}/ui/"
-    if _requires_token(session):
+    if requires_token:
         url += "#code=" + session.client.request("POST", "/v1/cluster/sign-in/codes", answer=CodeAnswer)["code"]
     session.report({"url": url}, url)
     if is_opened and not _open(url):

@@ -1,8 +1,9 @@
 """Client-side TLS: loading certificates, and explaining failed handshakes."""
 
 import ssl
+from contextlib import suppress
 from pathlib import Path
-from socket import create_connection
+from socket import create_connection, socket
 
 from shoal.client.error import ClientError
 from shoal.node.runtime.sockets import tls_context
@@ -12,6 +13,8 @@ from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, read_certificat
 PEEK_TIMEOUT_S = 2.0
 """For the handshake that only tests whether a port speaks TLS."""
 
+_FIRST_RECORD_TYPES = (b"\x15", b"\x16")
+"""A TLS server begins with an alert or a handshake record (RFC 8446, section 5.1)."""
 _UNKNOWN_ISSUER = frozenset({2, 18, 19, 20, 21, 27})
 """X509_V_ERR_*: no issuer found, self-signed, or not trusted."""
 _NOT_YET = 9
@@ -118,7 +121,9 @@ def explain_handshake(url: str, error: ssl.SSLError, *, has_certificate: bool = 
 
 
 def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
-    """Explain the server's TLS alert. A server that sent none does not speak TLS."""
+    """Explain the server's TLS alert. A server that sent something else does not speak TLS."""
+    if isinstance(error, ssl.SSLEOFError):  # advice to use http:// could send a token to a TLS listener in cleartext
+        return "closed the connection during the TLS handshake: check the port, and that the agent has its certificate"
     _, is_alert, alert = (error.reason or "").partition("ALERT_")
     if not is_alert:
         return "does not speak TLS: use http:// instead of https://"
@@ -129,14 +134,27 @@ def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
 
 
 def speaks_tls(host: str, port: int) -> bool:
-    """Return whether a server completes a TLS handshake or rejects it with an alert. No data is sent."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the default context would load the system's CAs for nothing
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
+    """Return whether a server is known to speak TLS. This is for explaining an error: False proves nothing."""
     try:
-        with create_connection((host, port), PEEK_TIMEOUT_S) as plain, context.wrap_socket(plain):
-            return True
-    except ssl.SSLError as error:
-        return "ALERT_" in (error.reason or "")
+        with create_connection((host, port), PEEK_TIMEOUT_S) as connection:
+            return responds_with_tls(connection)
     except OSError, ValueError:
         return False
+
+
+def responds_with_tls(connection: socket) -> bool:
+    """Begin a handshake, and return whether the response is TLS. A plain HTTP server responds with an error in text.
+
+    Raises:
+        OSError: if there is no response, which proves neither.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the default context would load the system's CAs for nothing
+    context.check_hostname = False
+    client_hello = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), client_hello).do_handshake()
+    connection.sendall(client_hello.read())
+    first_byte = connection.recv(1)
+    if not first_byte:
+        raise ConnectionAbortedError
+    return first_byte in _FIRST_RECORD_TYPES
