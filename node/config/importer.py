@@ -48,7 +48,7 @@ def import_files(paths: Iterable[Path]) -> tuple[Translation, list[str]]:
 
 def _list_files(path: Path) -> list[Path]:
     """Return a file, or the files of a directory in name order, as both products read them."""
-    if not os.path.isdir(path):  # noqa: PTH112  # unlike Path.is_dir, this never raises
+    if not os.path.isdir(path):  # noqa: PTH112  # after an error, reading the path reports it
         return [path]
     files = sorted(file for file in find_files(None, [os.fspath(path)]) if file.suffix in CONSUL_SUFFIXES)
     if not files:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from shoal.node.process.presence import exists
 from shoal.node.storage.file import draft_of, publish, sync_path, write_file
 
 
@@ -28,7 +29,7 @@ class BacklogFile[T](msgspec.Struct, frozen=True):
         try:
             draft_of(path).unlink(missing_ok=True)
             write_file(draft_of(path), msgspec.json.encode(backlog))
-            if path.exists():
+            if exists(path):
                 damaged = path.replace(path.with_name(f"{self.name}.damaged"))
                 self.log.warning("moved the %s that could not be restored to %s", self.description, damaged)
             publish(draft_of(path), path)

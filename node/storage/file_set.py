@@ -16,8 +16,9 @@ from contextlib import contextmanager
 from errno import EBUSY, EEXIST
 from hashlib import sha256
 from pathlib import Path
-from stat import S_ISDIR
+from stat import S_ISDIR, S_ISREG
 
+from shoal.node.process.presence import exists, find_status
 from shoal.node.process.regular_file import read_start
 from shoal.node.storage.file import sync_path, write_file
 
@@ -55,7 +56,7 @@ class FileSet:
             target = self._directory / name
             if name == self._names[-1]:  # a power cut must not keep the last rename and lose an earlier one
                 sync_path(self._directory)
-            if os.path.lexists(target):
+            if exists(target, follow_symlinks=False):
                 raise FileExistsError(EEXIST, f"{name} has just been created by another program")
             (self._staging / name).rename(target)
         sync_path(self._directory)
@@ -68,11 +69,12 @@ class FileSet:
             return
         if not S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
             raise FileExistsError(EEXIST, f"{STAGING_NAME} in it is not a directory of this user: remove it")
-        is_committed = os.path.lexists(self._directory / self._names[-1])
-        if not is_committed and (self._staging / _DIGESTS_NAME).exists():
+        is_committed = exists(self._directory / self._names[-1], follow_symlinks=False)
+        if not is_committed and exists(self._staging / _DIGESTS_NAME):
             digests = (self._staging / _DIGESTS_NAME).read_bytes().split()
             for path in (self._directory / name for name in self._names):
-                if path.is_file() and _digest(path) in digests:
+                found = find_status(path)
+                if found is not None and S_ISREG(found.st_mode) and _digest(path) in digests:
                     path.unlink()
         shutil.rmtree(self._staging)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 
 from shoal.node.process.inherited import close_in_children
+from shoal.node.process.presence import find_status, is_candidate
 from shoal.node.process.shell import quote_path
 from shoal.node.storage.error import StoreError, describe_os_error
 from shoal.node.storage.file_access import (
@@ -49,7 +50,7 @@ def prepare_directory(given: Path) -> Path:
             _reclaim(given, status)
             return given
         inner = _prepare_inner(given / INNER_NAME)
-        if (given / IDENTITY_FILE_NAME).exists():
+        if is_candidate(given / IDENTITY_FILE_NAME):
             _log.warning(
                 "%s belongs to another user and is not used: this node keeps its state in %s",
                 given / IDENTITY_FILE_NAME,
@@ -94,10 +95,14 @@ def _prepare_inner(inner: Path) -> Path:
 
 def _has_own_state(directory: Path) -> bool:
     """Return whether this user already has a node here. Moving to a subdirectory would change its identity."""
+    identity_file = directory / IDENTITY_FILE_NAME
     try:
-        return (directory / IDENTITY_FILE_NAME).lstat().st_uid == os.geteuid()
-    except OSError:
+        status = find_status(identity_file, follow_symlinks=False)
+    except PermissionError:  # another user's directory
         return False
+    except OSError as error:
+        raise StoreError(describe_os_error(error, identity_file, "read")) from None
+    return status is not None and status.st_uid == os.geteuid()
 
 
 def _reclaim(directory: Path, status: os.stat_result) -> None:

@@ -1,9 +1,9 @@
 """Cleans up the data directory after a failed first start or a failed restore."""
 
-import os
 from contextlib import suppress
 from pathlib import Path
 
+from shoal.node.process.presence import is_missing
 from shoal.node.storage.file import draft_of
 from shoal.node.storage.file_access import ADMIN_TOKEN_FILE_NAME, INNER_NAME, LOCK_FILE_NAME
 from shoal.node.storage.schema import remove_database
@@ -61,4 +61,4 @@ class NewFiles:
 
 
 def _missing(*paths: Path) -> list[Path]:
-    return [path for path in paths if not os.path.lexists(path)]
+    return [path for path in paths if is_missing(path, follow_symlinks=False)]

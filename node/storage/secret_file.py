@@ -10,6 +10,7 @@ from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
+from shoal.node.process.presence import exists
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.credential import PLACEHOLDER_SIZE
@@ -158,7 +159,7 @@ def remove_secret(path: Path, *, keeps_copy: bool = False) -> None:
     with store_errors(path, "removed"), suppress(FileNotFoundError):
         if keeps_copy:
             names = (f"{path}.gone" if number == 1 else f"{path}.gone.{number}" for number in count(1))
-            path.rename(next(name for name in names if not os.path.lexists(name)))
+            path.rename(next(name for name in names if not exists(Path(name), follow_symlinks=False)))
         else:
             path.unlink(missing_ok=True)  # an earlier attempt may have failed to sync
         sync_path(path.parent)

@@ -9,6 +9,7 @@ import msgspec
 
 from shoal.node.config.config import Config
 from shoal.node.config.parse import reported_at
+from shoal.node.process.presence import is_candidate
 from shoal.node.storage.credential import locate_secret
 from shoal.node.storage.file_access import CREDENTIALS_VARIABLE
 from shoal.node.storage.pem_file import BadPem, first_certificate, read_certificates, read_own_key
@@ -88,7 +89,7 @@ def load_issuer(certificate: str, key_file: Path) -> "Issuer":
 
 def find_key_file(config: Config) -> Path | None:
     """Return the first of `key_locations` that exists."""
-    return next((path for path in key_locations(config) if os.access(path, os.F_OK)), None)
+    return next((path for path in key_locations(config) if is_candidate(path)), None)
 
 
 def key_locations(config: Config) -> list[Path]:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from shoal.node.config.config import Config
 from shoal.node.config.handlers import handler_specs
+from shoal.node.process.presence import exists, is_candidate
 from shoal.protocol.catalog.registration import SHELL
 from shoal.protocol.catalog.text import quote
 
@@ -63,12 +64,18 @@ def _explain(words: Sequence[str]) -> str:
         return ""
     if shutil.which(program) is None:
         if "/" not in program:
-            hint = f": write ./{program} for the file in this directory" if os.access(program, os.F_OK) else ""
+            hint = f": write ./{program} for the file in this directory" if is_candidate(Path(program)) else ""
             return f"{program!r} was not found in PATH{hint}"
-        return f"{program!r} is not an executable file" if os.access(program, os.F_OK) else _describe_missing(program)
+        return _explain_absence(program) or f"{program!r} is not an executable file"
     script = words[1] if len(words) > 1 and _INTERPRETER.fullmatch(Path(program).name) else ""
-    return _describe_missing(script) if _LITERAL.fullmatch(script) and not os.access(script, os.F_OK) else ""
+    return _explain_absence(script) if _LITERAL.fullmatch(script) else ""
 
 
-def _describe_missing(path: str) -> str:
+def _explain_absence(path: str) -> str:
+    """Return why a file cannot be found; an empty string if it can."""
+    try:
+        if exists(Path(path)):
+            return ""
+    except OSError as error:
+        return f"{path!r} cannot be read: {error.strerror}"
     return f"{path!r} was not found" + ("" if path.startswith("/") else " in the current directory")

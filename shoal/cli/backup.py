@@ -10,6 +10,7 @@ from shoal.cli.output import print_table, print_text
 from shoal.cli.parameter import PathParam, VariableOption
 from shoal.cli.root import Failure
 from shoal.client.token_file import find_in_data_dir
+from shoal.node.process.presence import is_missing
 from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.error import StoreError
@@ -48,9 +49,10 @@ def backup(file: Path, data_dir: Path | None) -> None:
     print_text(
         escape(f"wrote {file}, a backup of node {format_ulid(identity.id)}; it contains keys, so keep it secret")
     )
-    if (directory / CA_KEY).exists():
+    if not is_missing(directory / CA_KEY):
         print_text(escape(f"{directory / CA_KEY} is not in the backup: keep a copy, or a restored node cannot sign"))
-    elif (directory / HOST_CERTIFICATE_FILE_NAME).exists():  # only the agent's configuration says where else it may be
+    elif not is_missing(directory / HOST_CERTIFICATE_FILE_NAME):
+        # Only the agent's configuration says where else the key may be.
         print_text(
             f"{CA_KEY} is not in the backup: if this host is a signer, keep a copy, or a restored node cannot sign"
         )

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 
 from shoal.client.directory_token import DirectoryToken
 from shoal.client.error import ClientError
+from shoal.node.process.presence import is_candidate
 from shoal.node.process.regular_file import open_file
 from shoal.node.runtime.decoding import EncodingError
 from shoal.node.storage.file import decode_token
@@ -63,13 +64,13 @@ def find_owning_directory(file: Path | None) -> Path | None:
     """Return the data directory whose admin token this file is, or None for any other file, such as a copy."""
     if file is None or file.name != ADMIN_TOKEN_FILE_NAME:
         return None
-    return file.parent if os.access(file.with_name(LOCK_FILE_NAME), os.F_OK) else None
+    return file.parent if is_candidate(file.with_name(LOCK_FILE_NAME)) else None
 
 
 def find_token_file(url: str, data_dir: Path | None) -> Path | None:
     """Return the path of the admin token that is most likely to belong to a URL, or None for a remote agent."""
     for directory in candidate_directories(data_dir):
-        if read_url(directory, trusts_owner=True) == url and os.access(directory / ADMIN_TOKEN_FILE_NAME, os.F_OK):
+        if read_url(directory, trusts_owner=True) == url and is_candidate(directory / ADMIN_TOKEN_FILE_NAME):
             return directory / ADMIN_TOKEN_FILE_NAME
     if data_dir is None and not is_loopback(urlsplit(url).hostname or ""):
         return None
@@ -79,7 +80,7 @@ def find_token_file(url: str, data_dir: Path | None) -> Path | None:
 def find_in_data_dir(name: str, data_dir: Path | None) -> Path:
     """Return the path of a local agent's file. Without `data_dir`, try the default directory and then systemd's."""
     paths = [directory / name for directory in candidate_directories(data_dir)]
-    return next((path for path in paths if os.access(path, os.F_OK)), paths[0])  # `exists` may raise: no permission
+    return next(filter(is_candidate, paths), paths[0])
 
 
 def candidate_directories(data_dir: Path | None) -> list[Path]:

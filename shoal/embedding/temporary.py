@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from shoal.node.process.presence import exists
 from shoal.node.storage.error import StoreError
 from shoal.node.storage.lock import LOCK_FILE_NAME, DirectoryLock
 
@@ -34,7 +35,7 @@ def remove_abandoned() -> None:
         try:
             status = directory.lstat()
             is_young = time.time() - status.st_mtime < STARTED_WITHIN_S
-            if status.st_uid != os.geteuid() or is_young or not (node / LOCK_FILE_NAME).is_file():
+            if status.st_uid != os.geteuid() or is_young or not exists(node / LOCK_FILE_NAME):
                 continue
             DirectoryLock.acquire(node).release()
         except OSError, StoreError:  # its node is running

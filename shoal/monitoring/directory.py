@@ -10,13 +10,14 @@ As with a package manager's configuration files, a record holds the checksum of 
     was edited, or is someone else's     is new                    CONFLICT: it is written to NAME.new
 """
 
-import os
 from collections.abc import Mapping
 from enum import StrEnum
 from hashlib import file_digest, sha256
 from pathlib import Path
+from stat import S_ISLNK
 from typing import Final
 
+from shoal.node.process.presence import exists, is_directory, is_missing
 from shoal.node.process.regular_file import open_file
 from shoal.node.storage.error import describe_os_error
 from shoal.node.storage.file import draft_of, replace_file, write_file
@@ -50,8 +51,12 @@ def write_directory(directory: Path, files: Mapping[str, bytes]) -> dict[str, Ou
     Raises:
         InvalidRequest: if something is in the way, in which case nothing has changed, or if a write fails.
     """
-    if os.path.lexists(directory) and not os.path.isdir(directory):  # noqa: PTH112
-        raise InvalidRequest(f"{directory} is not a directory")
+    try:
+        is_new = not exists(directory, follow_symlinks=False)
+        if not is_new and not is_directory(directory):
+            raise InvalidRequest(f"{directory} is not a directory")
+    except OSError as error:
+        raise InvalidRequest(describe_os_error(error, directory, "written")) from None
     generated = {name: sha256(content).hexdigest() for name, content in files.items()}
     recorded = _read_record(directory / RECORD)
     outcomes = {name: _decide(directory / name, generated[name], recorded.get(name)) for name in files}
@@ -62,7 +67,7 @@ def write_directory(directory: Path, files: Mapping[str, bytes]) -> dict[str, Ou
             raise InvalidRequest(f"{draft} has been edited, so nothing was written: move or delete it, and try again")
 
     try:
-        if not directory.exists():
+        if is_new:
             directory.mkdir(parents=True)
             directory.chmod(DIRECTORY_MODE)
         # All drafts are written first, so that a full disk leaves the files in use as they were.
@@ -86,13 +91,20 @@ def _decide(path: Path, generated: str, recorded: str | None) -> Outcome:
     if generated == recorded:
         return Outcome.KEPT
     # Replacing a link would detach the file from wherever the user maintains it.
-    if current == recorded and not path.is_symlink():
+    if current == recorded and not _is_link(path):
         return Outcome.UPDATED
     return Outcome.CONFLICT
 
 
+def _is_link(path: Path) -> bool:
+    try:
+        return S_ISLNK(path.lstat().st_mode)
+    except OSError as error:
+        raise InvalidRequest(describe_os_error(error, path, "read")) from None
+
+
 def _checksum(path: Path) -> str | None:
-    if not os.path.lexists(path):
+    if is_missing(path, follow_symlinks=False):
         return None
     try:
         with open_file(path) as file:

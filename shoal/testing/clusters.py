@@ -21,6 +21,7 @@ from shoal.embedding.trio_node import Node, open_node
 from shoal.node.arguments import invalid
 from shoal.node.config.config import Config, Given
 from shoal.node.node import NodeEnded
+from shoal.node.process.presence import is_missing
 from shoal.node.runtime.supervisor import fail_on_errors
 from shoal.node.storage.key_file import write_key_file
 from shoal.node.storage.lock import LOCK_FILE_NAME
@@ -92,7 +93,7 @@ class _BaseNodes[N: blocking.Cluster | aio.Cluster | Node]:
         It has an unused name, a data directory for that name, and live nodes as seeds. `settings` override these.
         It can be pickled for a worker process.
         """
-        if not self._directory.exists():
+        if is_missing(self._directory):
             raise NodeEnded("the test cluster has stopped: use it inside its `with` block")
         name = settings.get("name") or next(f"n{number}" for number in count(1) if f"n{number}" not in self._configs)
         seeds = [_address(node) for node in self.alive[:SEEDS_MAX]]

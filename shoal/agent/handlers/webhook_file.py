@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from shoal.node.storage.database import FileNumber, file_number
+from shoal.node.process.presence import exists
+from shoal.node.storage.database import FileNumber, read_file_number
 from shoal.node.storage.error import store_errors
 from shoal.node.storage.file import sync_path
 from shoal.node.storage.schema import LOG_SUFFIX, ExclusiveConnection, disconnect, open_exclusively, remove_database
@@ -51,7 +52,10 @@ class QueueFile:
         """Close the file, and leave its WAL for the next run."""
         if self._connection is None:
             return
-        if self._find_files() == self._opened_files:
+        is_replaced = False
+        with suppress(OSError):
+            is_replaced = self._find_files() != self._opened_files
+        if not is_replaced:
             self._connection.close_without_checkpoint()  # a checkpoint takes two fsyncs
         else:
             disconnect(self._connection)
@@ -71,7 +75,7 @@ class QueueFile:
         return self._connection
 
     def _open(self) -> ExclusiveConnection:
-        if not self._path.exists():
+        if not exists(self._path):
             self._path.parent.mkdir(0o700, exist_ok=True)
             remove_database(self._path)  # the WAL of a deleted file
             os.close(os.open(self._path, os.O_RDWR | os.O_CREAT, 0o600))
@@ -86,4 +90,4 @@ class QueueFile:
         return connection
 
     def _find_files(self) -> list[FileNumber | None]:
-        return [file_number(self._path), file_number(Path(f"{self._path}{LOG_SUFFIX}"))]
+        return [read_file_number(self._path), read_file_number(Path(f"{self._path}{LOG_SUFFIX}"))]
