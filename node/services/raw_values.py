@@ -12,7 +12,7 @@ from shoal.node.services.publisher import Publish
 from shoal.node.view.missing_fact import MISSING_KEY
 from shoal.protocol.catalog.check import CHECK_PREFIX
 from shoal.protocol.catalog.ending import ENDING_PREFIX
-from shoal.protocol.catalog.external import EXTERNAL_PREFIX, MULTI_SITE_KEY
+from shoal.protocol.catalog.external import EXTERNAL_PREFIX
 from shoal.protocol.catalog.horizon import is_horizon_key
 from shoal.protocol.catalog.loss import DIGEST_SIZE, LOSS_PREFIXES, LOSS_RECORD_PREFIX
 from shoal.protocol.catalog.manifest import NODE_MANIFEST_KEY
@@ -90,7 +90,7 @@ def _reserved_for(key: bytes) -> str:
         return "a part of a large value"
     if key.startswith(RECORD_PREFIX) and len(key) == len(RECORD_PREFIX) + ID_SIZE:
         return "a cluster token"
-    if key == MULTI_SITE_KEY or is_horizon_key(key):
+    if is_horizon_key(key):
         return "its external nodes"
     is_loss_record = key.startswith(LOSS_RECORD_PREFIX) and len(key) == len(LOSS_RECORD_PREFIX) + DIGEST_SIZE
     is_ending = key.startswith(ENDING_PREFIX) and len(key) == len(ENDING_PREFIX) + ULID_SIZE

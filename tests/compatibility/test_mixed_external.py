@@ -48,7 +48,7 @@ def test_host_that_moves_takes_no_node_along_until_it_is_the_last(cluster):
 @pytest.mark.long
 @pytest.mark.parametrize("released", [previous_release()], indirect=True)
 def test_node_from_a_partial_view_comes_to_rest_beside_a_released_member(released, cluster):
-    """It has scoped keys in a cluster with one datacenter, which 0.11.0 moves to the plain ones."""
+    """It has scoped keys, where the previous release would choose plain ones."""
     new, old = (cluster.make(name, "--datacenter", "east") for name in ("new", "old"))
     old.command = released
     cluster.start_made()
@@ -75,7 +75,7 @@ def test_node_from_a_partial_view_comes_to_rest_beside_a_released_member(release
     assert deregister(new) == 200
     expect(cluster.agents, east=[])
     stop(new)
-    assert b"xN" in {key[:2] for key in stored_keys(new)[0]}
+    assert {key[:2] for key in stored_keys(new)[0]} <= {b"xN", b"xS", b"xC"}
 
 
 @pytest.mark.long

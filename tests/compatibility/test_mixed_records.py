@@ -82,7 +82,7 @@ def test_entry_of_a_released_member_outlives_it(released, cluster):
 
 
 def test_many_entries_survive_repeated_upgrades_and_rollbacks(released, cluster):
-    """With this many, 0.11.0 sets some aside at each stop. The host starts alone, so only its disk counts."""
+    """The host starts alone, so only its disk counts."""
     hosts = [cluster.make(name, "--datacenter", "east") for name in ("e1", "e2", "e3")]
     for host in hosts:
         host.command = released

@@ -49,4 +49,4 @@ async def test_checks_are_published_before_their_service(tmp_path: Path, monkeyp
         monkeypatch.setattr(node.external._outbox, "_publish", lambda key, *_: keys.append(key))
         service, checks = Service("s", "s"), [Check("c", "c", service_id="s")]
         await ExternalNodes(node).register(ExternalNode("x", "host"), service, checks, replace_node=True)
-    assert keys[1:] == [ExternalKey("x", Part.CHECK, "c").encode(), ExternalKey("x", Part.SERVICE, "s").encode()]
+    assert [ExternalKey.decode(key).part for key in keys] == [Part.NODE, Part.CHECK, Part.SERVICE]

@@ -138,7 +138,7 @@ async def test_failing_disk_is_tried_every_five_seconds_however_much_is_put(auto
         (lambda state: state.store.put_address(Address("10.0.0.1", 7)), 10),
         (lambda state: RecordRows(state).put(b"key", b"value", is_urgent=False), 60),
         (lambda state: RecordRows(state).put_carried(b"digests"), 60),
-        (lambda state: ExternalStore(state).put_is_multi_site(), 60),
+        (lambda state: ExternalStore(state).put_datacenter("east"), 60),
     ],
 )
 async def test_put_is_written_once_and_then_no_timer_runs(autojump_clock, state, disk, put, delay_s):

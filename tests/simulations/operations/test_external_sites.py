@@ -1,10 +1,13 @@
 """No rename, upgrade or merge of clusters overwrites or takes the external nodes of another site."""
 
+from contextlib import nullcontext
+
 import pytest
 import trio
 
 from shoal.node.storage.external import ExternalStore
 from shoal.simulations.operations import simulated
+from tests.support.plain_keys import plain_keys
 
 pytestmark = pytest.mark.slow
 
@@ -131,14 +134,16 @@ async def test_partition_that_outlasts_reaping_loses_no_node(cluster, reaped_fir
         assert await listed(host) == [("east", EAST, 1), ("west", WEST, 1)]
 
 
+@pytest.mark.parametrize("keys", [nullcontext, plain_keys])
 @pytest.mark.parametrize("restarts", [False, True])
 @simulated(profile="lan")
-async def test_clusters_that_join_keep_their_own_nodes_and_services(cluster, restarts):
+async def test_clusters_that_join_keep_their_own_nodes_and_services(cluster, restarts, keys):
     [east] = await sites(cluster, east=2)
     west = await cluster.add(join=[], datacenter="west")
-    await register(east[0], EAST)
-    await register(east[1], EAST, service="cache")  # this host does not hold the node's own entry
-    await register(west, WEST)
+    with keys():
+        await register(east[0], EAST)
+        await register(east[1], EAST, service="cache")  # this host does not hold the node's own entry
+        await register(west, WEST)
     await register(east[0], EAST, port=2)  # west has the newer node, and east the newer service
     if restarts:
         await west.stop()
