@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Literal, NotRequired, TypedDict
 
 from shoal.api.answers.members import InMaintenanceAnswer
-from shoal.api.answers.times import Moment, UnixTime
+from shoal.api.answers.times import Moment
 from shoal.api.event_types import CheckFields, ServiceFields
 from shoal.protocol.status import Status
 
@@ -14,8 +14,6 @@ class EventHeader(TypedDict):
 
     index: int
     time: Moment
-    at: NotRequired[UnixTime]
-    """`time`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
 
 
 class EventAnswer(EventHeader):

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NotRequired, TypedDict
 
-from shoal.api.answers.times import Moment, UnixMilliseconds, UnixTime
+from shoal.api.answers.times import Moment
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.status import Status
 
@@ -82,12 +82,6 @@ class MemberAnswer(TypedDict):
     """Present and true if the member has the key of the cluster's CA, and issues certificates."""
     is_ephemeral: NotRequired[bool]
     """Present and true if the member's failure raises no alert."""
-    since: NotRequired[UnixTime]
-    """`changed_at`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
-    first_seen: NotRequired[UnixTime]
-    """`first_seen_at`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
-    created_at_ms: NotRequired[UnixMilliseconds]
-    """`created_at`, in Unix milliseconds. Sent only because the client of 0.11.0 requires it."""
 
 
 class MembersAnswer(TypedDict):
@@ -168,8 +162,6 @@ class EvidenceAnswer(TypedDict):
     """The evidence for one event in a member's history."""
 
     time: Moment
-    at: NotRequired[UnixTime]
-    """`time`, in Unix seconds. Sent only because the client of 0.11.0 requires it."""
     change: str
     """An event such as `member-suspect`, or a step toward one such as `watch-closed` or `probe-failed`."""
     status: Status

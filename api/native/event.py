@@ -221,7 +221,7 @@ def event_answer(event: Event) -> AnyEventAnswer:
     """Serialize an event."""
     change = event.change
     kind = event.change.kind.value
-    header: EventHeader = {"index": event.index, "time": format_moment(event.at), "at": event.at}
+    header: EventHeader = {"index": event.index, "time": format_moment(event.at)}
     if isinstance(change, UserEvent):
         return {
             **header,

@@ -78,9 +78,6 @@ def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer
         "coordinate": to_builtins(member.coordinate),
         "maintenance": maintenance_answer(maintenance),
         "restarting_until": None if member.restarting_until is None else format_moment(member.restarting_until),
-        "since": member.since,
-        "first_seen": member.first_seen,
-        "created_at_ms": member.created_at,
     }
     if member.is_signer:
         answer["is_signer"] = True

@@ -4,11 +4,9 @@ import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import NotRequired
 
 import pytest
 
-from shoal.api.native import answers
 from shoal.api.native.event import STREAMS_MAX
 from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.end_to_end.dashboard.page_checks import AXE, HOSTILE, violations
@@ -25,13 +23,6 @@ TYPE = (
     "{{ const typed = document.getElementById('typed'); typed.value = '{name}';"
     " typed.dispatchEvent(new Event('input')); }}"
 )
-WITHOUT = """{
-  const parse = JSON.parse, names = %s;
-  const without = (name, value) => (names.includes(name) && typeof value === "number" ? undefined : value);
-  JSON.parse = (text) => parse(text, without);
-  Response.prototype.json = async function () { return JSON.parse(await this.text()); };
-}"""
-"""Removes numbers of some names from all JSON that a page reads."""
 ROWS = "[...document.querySelectorAll('tr[data-id]')]"
 
 
@@ -64,26 +55,19 @@ def test_dashboard_updates_live(page: Page, tmp_path: Path) -> None:
         assert page.hosts == {cluster.seed.url.partition("://")[2]}
 
 
-def test_dashboard_needs_no_deprecated_field(page: Page, tmp_path: Path) -> None:
-    names = [name for kind in vars(answers).values() for name, hint in getattr(kind, "__annotations__", {}).items()
-             if hint in (NotRequired[answers.UnixTime], NotRequired[answers.UnixMilliseconds])]  # fmt: skip
-    assert set(names) == {"since", "first_seen", "created_at_ms", "at"}
-    script = page.call("Page.addScriptToEvaluateOnNewDocument", source=WITHOUT % names)["identifier"]
-    try:
-        with running_cluster(tmp_path, 3) as cluster:
-            page.open(f"{cluster.seed.url}/ui/#members")
-            page.wait(f"{ROWS}.length === 3")
-            assert page.evaluate(f"{ROWS}.every((row) => /^[0-9]+ s$/.test(row.children[2].innerText))")
-            cluster.agent("n3").kill()
-            page.wait(f"{ROWS}[0].innerText.startsWith('n3') && {ROWS}[0].innerText.includes('failed')")
-            assert page.evaluate(f"/^[0-9]+ s$/.test({ROWS}[0].children[2].innerText)")
-            page.evaluate(f"{ROWS}[0].click()")
-            page.wait("document.getElementById('details').innerText.includes('connection refused')")
-            assert not page.evaluate("document.getElementById('details').innerText.includes('Invalid Date')")
-            page.evaluate("document.getElementById('tab-timeline').click()")
-            page.wait("document.querySelectorAll('#timeline rect.failed').length === 1")
-    finally:
-        page.call("Page.removeScriptToEvaluateOnNewDocument", identifier=script)
+def test_times_of_a_failure_are_shown(page: Page, tmp_path: Path) -> None:
+    with running_cluster(tmp_path, 3) as cluster:
+        page.open(f"{cluster.seed.url}/ui/#members")
+        page.wait(f"{ROWS}.length === 3")
+        assert page.evaluate(f"{ROWS}.every((row) => /^[0-9]+ s$/.test(row.children[2].innerText))")
+        cluster.agent("n3").kill()
+        page.wait(f"{ROWS}[0].innerText.startsWith('n3') && {ROWS}[0].innerText.includes('failed')")
+        assert page.evaluate(f"/^[0-9]+ s$/.test({ROWS}[0].children[2].innerText)")
+        page.evaluate(f"{ROWS}[0].click()")
+        page.wait("document.getElementById('details').innerText.includes('connection refused')")
+        assert not page.evaluate("document.getElementById('details').innerText.includes('Invalid Date')")
+        page.evaluate("document.getElementById('tab-timeline').click()")
+        page.wait("document.querySelectorAll('#timeline rect.failed').length === 1")
 
 
 def test_dashboard_requires_a_token_with_acl(page: Page, tmp_path: Path) -> None:
