@@ -17,12 +17,14 @@ CONNECTION_FLAGS = ("--http", "--token", "--token-file", "--data-dir", "--ca-fil
 """The options in `shoal.cli.session`, repeated here so that a group imports no HTTP client. Each takes one value."""
 
 
-def print_option(flag: str, text: str, help: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def print_option(
+    flag: str, make_text: Callable[[], str], help: str
+) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """Return an option that prints a text and exits, as --help does."""
 
     def show(ctx: click.Context, _parameter: click.Parameter, is_given: bool) -> None:
         if is_given and not ctx.resilient_parsing:
-            click.echo(text)
+            click.echo(make_text())
             ctx.exit()
 
     return click.option(flag, is_flag=True, expose_value=False, is_eager=True, callback=show, help=help)

@@ -6,6 +6,8 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, NoReturn
+lazy import sqlite3
+lazy import ssl
 
 import click
 
@@ -22,8 +24,6 @@ FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """A write has hit the limit of the disk, the quota or the file size."""
 _ARGUMENTS = "shoal.arguments"
 """The key of the command line in click's `Context.meta`."""
-PYTHON_VERSION = sys.version.split()[0]
-VERSION_LINE = f"shoal {VERSION} (Python {PYTHON_VERSION})"
 
 SECTIONS: dict[str, Table] = {
     "Run a cluster": {
@@ -207,11 +207,26 @@ class Commands(LazyGroup):
             ctx.exit(EXIT_INTERRUPTED)
 
 
+def list_versions() -> dict[str, str]:
+    """Return the versions of Shoal, and of the software that a package or an image bundles with it."""
+    return {
+        "version": VERSION,
+        "python": sys.version.split()[0],
+        "openssl": ssl.OPENSSL_VERSION.split()[1],
+        "sqlite": sqlite3.sqlite_version,
+    }
+
+
+def describe_versions() -> str:
+    """Return the versions as one line."""
+    return "shoal {version} (Python {python}, OpenSSL {openssl}, SQLite {sqlite})".format_map(list_versions())
+
+
 @click.group(
     cls=Commands, help=HELP, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110}
 )
-@print_option("--version", VERSION_LINE, "Print the version and exit.")
-@print_option("-h", SUMMARY, "Show the common commands and exit.")
+@print_option("--version", describe_versions, "Print the version and exit.")
+@print_option("-h", lambda: SUMMARY, "Show the common commands and exit.")
 @click.pass_context
 def shoal(ctx: click.Context) -> None:
     """The help text is in `HELP`."""
@@ -222,16 +237,16 @@ def shoal(ctx: click.Context) -> None:
 @click.command()
 @json_option
 def version(as_json: bool) -> None:
-    """Print the versions of Shoal and Python.
+    """Print the versions of Shoal, Python, OpenSSL and SQLite.
 
     \b
     Example:
       shoal version --json
     """
     if as_json:
-        print_json({"version": VERSION, "python": PYTHON_VERSION})
+        print_json(list_versions())
     else:
-        click.echo(VERSION_LINE)
+        click.echo(describe_versions())
 
 
 def run(arguments: Sequence[str] | None = None) -> NoReturn:

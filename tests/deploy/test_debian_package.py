@@ -86,6 +86,20 @@ def test_package_has_exactly_the_runtime_dependencies(package: Path, tmp_path: P
     assert loaded.returncode == 0, loaded.stderr
 
 
+def test_rebuild_with_a_newer_python_openssl_or_sqlite_is_an_upgrade(package: Path, machine: Machine) -> None:
+    machine.output("dpkg", "-i", "/mnt/shoal.deb")
+    shown = json.loads(machine.output("shoal", "version", "--json"))
+    machine.output("dpkg", "--purge", "shoal")
+    version = run("dpkg-deb", "--field", package, "Version", check=True).stdout.strip()
+
+    def is_upgrade(installed: str, candidate: str) -> bool:
+        return run("dpkg", "--compare-versions", installed, "lt", candidate).returncode == 0
+
+    assert is_upgrade(shown["version"], version)
+    for name in ("version", "python", "openssl", "sqlite"):
+        assert is_upgrade(version, version.replace(shown[name], f"{shown[name]}1")), name
+
+
 def test_own_python_is_complete_and_trusts_the_cas_of_the_host(machine: Machine) -> None:
     """Webhooks and HTTPS checks rely on the CAs that an operator has added to the host."""
     machine.output("dpkg", "-i", "/mnt/shoal.deb")

@@ -1,6 +1,8 @@
 """`shoal info`, `health` and `version`."""
 
 import json
+import sqlite3
+import ssl
 import sys
 
 import pytest
@@ -71,11 +73,14 @@ def test_health_500_without_json_is_reported(agent: FakeAgent, run: Run) -> None
     assert "not JSON" in result.stderr
 
 
-def test_version_prints_shoal_and_python(run: Run) -> None:
+def test_version_prints_shoal_and_what_it_runs_on(run: Run) -> None:
     plain, as_json = run("version"), run("version", "--json")
 
     shown = json.loads(as_json.stdout)
-    assert plain.stdout == run("--version").stdout == f"shoal {shown['version']} (Python {shown['python']})\n"
+    line = "shoal {version} (Python {python}, OpenSSL {openssl}, SQLite {sqlite})\n".format_map(shown)
+    assert plain.stdout == run("--version").stdout == line
+    assert shown["openssl"] in ssl.OPENSSL_VERSION.split()
+    assert shown["sqlite"] == sqlite3.sqlite_version
     assert shown["python"] == ".".join(map(str, sys.version_info[:3]))
 
 
