@@ -5,6 +5,7 @@ For completion, bash also splits at `:` and `=`, so `--http 10.0.0.2:4646` arriv
 """
 
 import os
+import sys
 from contextlib import suppress
 from shlex import shlex
 
@@ -37,8 +38,8 @@ class WholeWordComplete(BashComplete):
 
     def get_completion_args(self) -> tuple[list[str], str]:
         """Return the arguments before the cursor, and the incomplete word at it."""
-        if "COMP_LINE" not in os.environ:  # click's own script, in a shell that was opened before an upgrade
-            return super().get_completion_args()
+        if "COMP_LINE" not in os.environ:
+            sys.exit("\nThis completion script is not Shoal's. Generate it with `_SHOAL_COMPLETE=bash_source shoal`.")
         lexer = shlex(os.environ["COMP_LINE"] + CURSOR, posix=True)
         lexer.whitespace_split = True
         lexer.commenters = ""

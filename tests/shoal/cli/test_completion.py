@@ -134,8 +134,7 @@ def test_bash_completion_imports_no_command(complete: Complete, agent: FakeAgent
     def press_tab(line: str, setup: str = "") -> tuple[list[str], str]:
         asked = {
             "_SHOAL_COMPLETE": "bash_complete",
-            "COMP_WORDS": f"shoal {line}",
-            "COMP_CWORD": str(line.count(" ") + 1),
+            "COMP_LINE": f"shoal {line}",
         }
         environ = os.environ | asked | {"HOME": str(tmp_path)}
         command = [sys.executable, "-c", setup + program]
