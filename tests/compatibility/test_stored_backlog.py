@@ -1,6 +1,5 @@
 """The direct messages, user events and departures that a stopping agent saved are delivered. See `write_backlog`."""
 
-import signal
 import sys
 from contextlib import contextmanager
 from pathlib import Path
@@ -66,7 +65,7 @@ def check_messages(agent, expected):
             assert (message["sender_id"], message["payload"].decode()) == (sender_id, text)
 
 
-@pytest.mark.parametrize("release", [*releases_since("0.11.0")[1:], pytest.param("current", marks=pytest.mark.long)])
+@pytest.mark.parametrize("release", [*releases_since("0.12.0"), pytest.param("current", marks=pytest.mark.long)])
 def test_backlogs_are_delivered(tmp_path, agent, expected):
     with running(agent, COMMAND):
         wait_for_input(tmp_path, expected["departure"] + expected["events"])
@@ -75,11 +74,7 @@ def test_backlogs_are_delivered(tmp_path, agent, expected):
 
 @pytest.mark.long
 @pytest.mark.parametrize("release", ["current"])
-def test_rollback_runs_the_events_and_keeps_the_rest(tmp_path, agent, expected, released):
+def test_backlogs_are_delivered_after_a_rollback(tmp_path, agent, expected, released):
     with running(agent, released):
-        wait_for_input(tmp_path, expected["events"])
-        agent.send_signal(signal.SIGTERM)
-        assert agent.wait_end() == 0
-    with running(agent, COMMAND):
+        wait_for_input(tmp_path, expected["departure"] + expected["events"])
         check_messages(agent, expected)
-        wait_for_input(tmp_path, expected["events"] + expected["departure"])

@@ -6,7 +6,7 @@ FILE is a .tar.xz with:
                    events and a departure that its script had not started
     expected.json  the messages and the payloads of those events, oldest first, and the fields of the departure
 
-The checkout must be later than 0.11.0.
+The checkout must be 0.12.0 or later.
 """
 
 import json

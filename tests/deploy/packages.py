@@ -16,16 +16,12 @@ from tests.support.surroundings import download_environ
 CACHE = ROOT / "build" / "test-packages"
 """Keeps the packages of releases between runs."""
 BUILD_TIMEOUT_S = 600.0
-SYSTEM_PYTHON = "/usr/bin/python3"
-"""The package of 0.11.0 is built for it."""
 
 
 def why_no_build() -> str:
     """Return why this machine cannot build the package, or an empty string if it can."""
-    if sys.platform != "linux" or shutil.which("dpkg-deb") is None or not Path(SYSTEM_PYTHON).exists():
-        return "no Debian here: dpkg-deb or its Python is missing"
-    if run(SYSTEM_PYTHON, "-c", "import ensurepip, tomllib").returncode != 0:
-        return "building the previous release's package needs python3-venv"
+    if sys.platform != "linux" or shutil.which("dpkg-deb") is None:
+        return "no Debian here: dpkg-deb is missing"
     if shutil.which("micromamba") is None:
         return "building the package needs micromamba"
     return "" if shutil.which("strip") else "building the package needs binutils"

@@ -28,7 +28,7 @@ def install(source: Path, folder: Path) -> Path:
     assert done.returncode == 0, done.stderr
     (packages,) = environment.glob("lib/python*/site-packages")
     importable = {entry.name for entry in packages.iterdir() if not entry.name.endswith((".dist-info", ".pth"))}
-    assert importable - {"_shoal_old_packages.py"} == {"shoal"}  # the .pth file's module, which 0.11.0 installs
+    assert importable == {"shoal"}
     (packages / "needed.pth").write_text(sysconfig.get_path("purelib"))  # Shoal's dependencies, without this tree
     return packages
 
