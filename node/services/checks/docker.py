@@ -27,24 +27,24 @@ class DockerError(Exception):
     """Docker rejected a request, or its response is unusable."""
 
 
-async def check_docker(definition: CheckDefinition) -> CheckResult:
+async def check_docker(definition: CheckDefinition, service_name: str = "") -> CheckResult:
     """Run the check's program once. After a timeout it keeps running, because Docker's API cannot stop an exec."""
+    secrets = secrets_of(definition, service_name=service_name)
     try:
         with trio.move_on_after(timeout_of(definition)):
-            return await _run(definition)
+            return await _run(definition, Tail(definition.output_size, secrets))
     except DockerError as error:
-        return critical(str(error))
+        return critical(secrets.mask(str(error)))
     except (OSError, HttpError, trio.BrokenResourceError) as error:
         return critical(f"cannot reach Docker: {reason_of(error)}")
     return timed_out(timeout_of(definition))
 
 
-async def _run(definition: CheckDefinition) -> CheckResult:
+async def _run(definition: CheckDefinition, tail: Tail) -> CheckResult:
     options = {"AttachStdout": True, "AttachStderr": True, "Cmd": definition.args}
     id = (await _call(f"/containers/{quote(definition.docker_container, safe='')}/exec", options)).get("Id")
     if not isinstance(id, str) or not id.isalnum():
         raise DockerError("Docker created an exec without an ID")
-    tail = Tail(definition.output_size, secrets_of(definition))
     await _call(f"/exec/{id}/start", {"Detach": False, "Tty": False}, _Frames(tail).add)
     code = (await _call(f"/exec/{id}/json")).get("ExitCode")
     if type(code) is not int:

@@ -26,18 +26,19 @@ _killed: dict[CheckDefinition, ProcessTree] = {}
 """The runs that timed out and may have left a process. There is at most one for each check."""
 
 
-async def check_script(definition: CheckDefinition) -> CheckResult:
+async def check_script(definition: CheckDefinition, service_name: str = "") -> CheckResult:
     """Run the program once: exit code 0 passing, 1 warning, else critical."""
     earlier_run = _killed.get(definition)
     pid = None if earlier_run is None else earlier_run.survivor()
     if pid is not None:
         return critical(f"process {pid} of an earlier run has timed out, and cannot be killed")
-    tail = Tail(definition.output_size, secrets_of(definition))
+    secrets = secrets_of(definition, service_name=service_name)
+    tail = Tail(definition.output_size, secrets)
     killed = ProcessTree()
     try:
         code = await run_program(definition.args, timeout_of(definition), partial(read_tail, tail), killed=killed)
     except (OSError, ValueError) as error:
-        return critical(f"{definition.args[0]}: {reason_of(error)}")
+        return critical(secrets.mask(f"{definition.args[0]}: {reason_of(error)}"))  # it may be a whole command line
     if code is None:
         _record_killed(definition, killed)
         return timed_out(timeout_of(definition), tail.text())

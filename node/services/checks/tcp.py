@@ -3,6 +3,7 @@
 import trio
 
 from shoal.node.services.checks.result import CheckResult, critical, timeout_of
+from shoal.node.services.checks.secrets import secrets_of
 from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
 from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
@@ -22,6 +23,6 @@ async def check_tcp(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) ->
     except trio.TooSlowError:
         return critical(f"dial tcp {text}: i/o timeout")
     except (DialError, OSError, trio.BrokenResourceError) as error:
-        return critical(reason_of(error))
+        return critical(secrets_of(definition).mask(reason_of(error)))  # the address may be a URL by mistake
     await trio.aclose_forcefully(stream)
     return CheckResult(CheckStatus.PASSING, f"TCP{'+TLS' if definition.tcp_use_tls else ''} connect {text}: Success")

@@ -21,7 +21,7 @@ from shoal.node.transport.http.throttle import (
     ReadThrottle,
 )
 from shoal.protocol.catalog.text import quote
-from shoal.protocol.url_mask import mask_url
+from shoal.protocol.url_mask import mask_url_strictly
 
 HEAD_READ_SIZE = 64 << 10
 """At the throttled rate, the largest head takes about three seconds to read."""
@@ -41,7 +41,7 @@ def encode_request(method: str, target: str, headers: Sequence[tuple[str, str]],
         HttpError: the method, the target or a header is invalid.
     """
     if not _TOKEN.fullmatch(method) or _CONTROL.search(target):
-        raise HttpError.quoting("invalid request line", quote(f"{method} {mask_url(target)}"))
+        raise HttpError.quoting("invalid request line", quote(f"{method} {mask_url_strictly(target)}"))
     lines = [f"{method} {target} HTTP/1.1"]
     for name, value in headers:
         if not _TOKEN.fullmatch(name) or _CONTROL.search(value):

@@ -26,7 +26,7 @@ from shoal.node.transport.http.tls import SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.address import NAME_LENGTH_MAX, encode_host
 from shoal.protocol.catalog.text import quote
-from shoal.protocol.url_mask import MASK, mask_url
+from shoal.protocol.url_mask import MASK, mask_url_strictly
 
 ACCEPT = "text/plain, text/*, */*"
 REDIRECTS_MAX = 10
@@ -125,7 +125,8 @@ class Fetch:
         try:
             url = Url.parse(head.location, self.url)
         except BadUrl as error:
-            raise HttpError.quoting("invalid Location header", f"{quote(mask_url(head.location))}: {error}") from None
+            shown = quote(mask_url_strictly(head.location))
+            raise HttpError.quoting("invalid Location header", f"{shown}: {error}") from None
         if len(url.target) > TARGET_SIZE_MAX:
             raise HttpError(f"redirected to a path and query of over {TARGET_SIZE_MAX} bytes")
         if head.location.lower().startswith(f"{url.scheme}:"):  # the caller's Host header follows only relative ones

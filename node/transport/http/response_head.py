@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Final, Self
 
 from shoal.protocol.catalog.text import quote
-from shoal.protocol.url_mask import mask_url
+from shoal.protocol.url_mask import mask_url, mask_url_strictly
 
 HEAD_SIZE_MAX: Final = 10 << 20
 LINE_SIZE_MAX: Final = 64 << 10
@@ -152,4 +152,9 @@ class ResponseHead:
 def _quote(text: bytes) -> str:
     """Quote the start of a line. It may echo the request, and a secret cannot be recognized once it is cut short."""
     words = text[:QUOTED_SIZE_MAX].decode(errors="replace").split(" ")
-    return quote(" ".join(map(mask_url, words)))
+    return quote(" ".join(map(_mask_word, words)))
+
+
+def _mask_word(word: str) -> str:
+    is_target = word.startswith("/") or "://" in word  # unlike `HTTP/1.1`
+    return mask_url_strictly(word) if is_target else mask_url(word)

@@ -137,9 +137,15 @@ async def test_stored_output_of_an_earlier_release_is_masked(autojump_clock, fix
             "HTTP GET http://db/9fK2mQ7xLp0aZr4T/up: 200 OK Output: s3cret",
             "HTTP GET http://db/***/up: 200 OK Output: ***",
         ),
+        (
+            replace(BASE, http=f"http://db/{WEB.name}/ok/sesame"),
+            f"HTTP GET http://db/{WEB.name}/ok/sesame: 200 OK Output: ok",
+            f"HTTP GET http://db/{WEB.name}/***/***: 200 OK Output: ok",
+        ),
+        (KINDS[2], 'Get "http://other/ping/sesame": EOF', 'Get "http://other/ping/***": EOF'),
         (KINDS[-1], 'Aliased check "up" failing: s3cret', 'Aliased check "up" failing: '),
     ],
-    ids=["http", "alias"],
+    ids=["http", "words", "redirect", "alias"],
 )
 async def test_stored_output_loses_the_keys_of_paths_and_headers(autojump_clock, fixture, stored, output, shown):
     await run_for_a_while(fixture, stored)

@@ -6,6 +6,7 @@ from base64 import b64encode
 import pytest
 
 from shoal.node.services.checks.http import check_http
+from shoal.node.services.checks.runner import perform
 from shoal.node.services.checks.script import check_script
 from shoal.node.services.checks.secrets import secrets_of
 from tests.api.http_client import fetch_consul
@@ -29,12 +30,18 @@ async def output_of(path, page, headers=()):
         ("/{}/health", KEY),
         ("/ping/{}", "123e4567-e89b-12d3-a456-426614174000"),
         ("/v3/{}", "d41d8cd98f00b204e9800998ecf8427e"),
-        ("/{}/getMe", "bot123456:ABC-DEF1234ghIkl-zyx57W2v1u123ew11"),
+        ("/{}/status", "bot123456:ABC-DEF1234ghIkl-zyx57W2v1u123ew11"),
         ("/ping/{}", "x7Kq9ZpL2m"),
-        ("/api/push/{}", "KqTzWmRvXa"),
+        ("/api/{}", "KqTzWmRvXa"),
         ("/ping/{}", "qwhdkzmvnrtp"),
-        ("/apikey/{}/up", "abc123"),
-        ("/up;jsessionid={}", KEY),
+        ("/auth/{}/up", "abc123"),
+        ("/up;{}", KEY),
+        ("/ping/{}", "sesame"),
+        ("/{}/health", "correct-horse-battery-staple"),
+        ("/{}/health", "health-of-my-cat"),
+        ("/ping/{}", "kofamitesuna"),
+        ("/ping/{}", "4711"),
+        ("/ping/{}", "%E3%83%98%E3%83%AB%E3%82%B9"),
     ],
 )
 async def test_key_in_the_path_is_masked(path, key):
@@ -46,21 +53,77 @@ async def test_key_in_the_path_is_masked(path, key):
 @pytest.mark.parametrize(
     "path",
     [
-        *("/health", "/api/v1/status", "/_cluster/health", "/.well-known/openid-configuration", "/-/healthy"),
-        *("/actuator/health/readiness", "/healthcheck.php", "/k8s-healthcheck", "/HealthCheckAPI", "/auth/health"),
-        *("/apis/metrics.k8s.io/v1alpha1", "/api/2024-01-15-preview/up", "/livenesshealthcheck", "/token/v2/ready"),
-        *("/%E3%83%98%E3%83%AB%E3%82%B9", "/nodes/192.168.100.200:8080", "/HTTPHealthMonitor", "/__lbheartbeat__"),
+        *("/health", "/api/v1/status", "/_cluster/health", "/-/healthy", "/actuator/health/readiness"),
+        *("/healthcheck.php", "/Health-Check", "/auth/health/", "/__heartbeat__"),
     ],
 )
 async def test_ordinary_path_is_shown(path):
     assert await output_of(path, path) == f"{path}: 401 Unauthorized Output: {path}"
 
 
+@pytest.mark.parametrize("key", ["a", "1", "ok"])
+@pytest.mark.parametrize("path", ["/{}", "/ping/{}", "/{}/up"])
+async def test_short_segment_is_masked_only_in_a_quoted_path(path, key):
+    ordinary = '<a href="/about">a 1 ok</a> n/a HTTP/1.1 1/1 ok/ok {"status":"ok"} /1.html /okay http://a/'
+
+    def page(segment):
+        quoted = path.format(segment)
+        return " ".join((ordinary, f"GET {quoted}.", quoted.replace("/", "\\/"), quoted.replace("/", "%2F")))
+
+    assert (
+        await output_of(path.format(key), page(key)) == f"{path.format('***')}: 401 Unauthorized Output: {page('***')}"
+    )
+
+
+async def test_segment_is_not_masked_inside_a_word():
+    assert await output_of("/test", "the latest tests") == "/***: 401 Unauthorized Output: the latest tests"
+
+
+def test_segment_that_names_the_host_leaves_the_host_readable():
+    secrets = secrets_of(definition(http="http://orders.internal:8080/orders/8080"))
+    assert secrets.mask("http://orders.internal:8080/orders/8080") == "http://orders.internal:8080/***/***"
+
+
+async def test_name_and_id_of_the_service_are_shown():
+    program = (sys.executable, "-Sc", "import sys; print(sys.argv[1])")
+    async with serving(answer_with(b"HTTP/1.1 200 OK\r\n\r\nOrders orders-1 sesame")) as server:
+        url, shown = server.url("/Orders/orders-1/sesame"), server.url("/Orders/orders-1/***")
+        fetched = await perform(definition(http=url, service_id="orders-1"), service_name="orders")
+    assert fetched.output == f"HTTP GET {shown}: 200 OK Output: Orders orders-1 ***"
+    printed = await perform(definition(args=(*program, url), service_id="orders-1"), service_name="orders")
+    assert printed.output == f"{shown}\n"
+
+
+@pytest.mark.parametrize("key", [KEY, "correct-horse-"])
 @pytest.mark.parametrize("method", ["GET", "A B"])
-async def test_error_has_no_part_of_the_key(method, closed_address):
+async def test_error_has_no_part_of_the_key(method, key, closed_address):
     for padding in range(0, 80, 8):  # errors shorten what they quote
-        result = await check_http(definition(http=f"http://{closed_address}{'/a' * padding}/{KEY * 2}", method=method))
-        assert KEY[:4] not in result.output + result.reason
+        result = await check_http(definition(http=f"http://{closed_address}{'/a' * padding}/{key * 2}", method=method))
+        assert key[:4] not in result.output + result.reason
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        "GET /ping/{key} HTTP/1.1\r\n",
+        "HTTP/1.1 302 Found\r\nLocation: http://{to}/ping/{key}\r\n\r\n",
+        "HTTP/1.1 302 Found\r\nLocation: http://{to}/{key}/%zz\r\n\r\n",
+    ],
+    ids=["echo server", "redirect", "bad redirect"],
+)
+async def test_path_that_a_server_sends_is_masked(response, closed_address):
+    async with serving(answer_with(response.format(key="open-sesame", to=closed_address).encode())) as server:
+        result = await check_http(definition(http=server.url("/health")))
+    assert "/***" in result.output
+    assert "sesame" not in result.output + result.reason
+
+
+@pytest.mark.parametrize("field", ["args", "tcp"])
+async def test_url_in_the_wrong_place_is_masked(field, closed_address):
+    url = f"http://{closed_address}/ping/sesame"
+    result = await perform(definition(args=(f"curl {url}",)) if field == "args" else definition(tcp=url))
+    assert "/ping/***" in result.output
+    assert "sesame" not in result.output + result.reason
 
 
 @pytest.mark.parametrize(
@@ -114,6 +177,11 @@ async def test_program_that_quotes_its_arguments_is_masked():
         ("psql postgresql://postgres:s3cret@db/orders", "postgres has no s3cret", "postgres has no ***"),
         ("psql postgresql://postgres@db/orders", 'role "postgres" does not exist', None),
         ("rsync rsync://backup@db/x", "backup is 3 days old", None),
+        ("curl -v localhost:8080/ping/sesame", "> GET /ping/sesame HTTP/1.1", "> GET /ping/*** HTTP/1.1"),
+        ("wget 'db.internal/sesame'", "http://db.internal/sesame", "http://db.internal/***"),
+        ("test $(curl http://db/sesame)", "Cannot GET /sesame", "Cannot GET /***"),
+        ("curl http://db/sesame|grep up", "Cannot GET /sesame", "Cannot GET /***"),
+        ("curl -H 'Accept: application/json' -o /tmp/page db", "invalid json in /tmp/page", None),
         ("docker run -u 1000:1000 probe", "1000 files", None),
     ],
 )

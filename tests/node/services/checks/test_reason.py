@@ -19,7 +19,7 @@ from tests.node.services.checks.sample import answer_with, definition, serving
         ("HTTP/1.1 200 OK\r\n theirs\r\n\r\n", "malformed header"),
         ("HTTP/1.1 200 OK\r\nContent-Length: theirs\r\n\r\n", "bad Content-Length"),
         ("HTTP/1.1 200 OK\r\nTransfer-Encoding: theirs\r\n\r\n", "unsupported Transfer-Encoding"),
-        ("HTTP/1.1 302 Found\r\nLocation: /theirs%\r\n\r\n", "invalid Location header"),
+        ("HTTP/1.1 302 Found\r\nLocation: //theirs/%\r\n\r\n", "invalid Location header"),
         ("HTTP/1.1 302 Found\r\nLocation: theirs://a/\r\n\r\n", "unsupported protocol scheme"),
         (
             "HTTP/1.1 302 Found\r\nLocation: http://theirs!/\r\n\r\n",

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from shoal.node.services.checks.http import check_http
 from shoal.node.transport.http.url import BadUrl, Url
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.url_mask import mask_url
+from shoal.protocol.url_mask import mask_url, mask_url_strictly
 from tests.node.services.checks.sample import answer_with, definition, serving
 
 SENT = [
@@ -171,7 +171,7 @@ async def test_url_is_requested(
         monkeypatch.setattr(trio, "open_tcp_stream", lead)
         port = str(server.port)
         result = await check_http(definition(http=url.replace("PORT", port)))
-    assert result.output == f"HTTP GET {mask_url(url.replace('PORT', port))}: 200 OK Output: "
+    assert result.output == f"HTTP GET {mask_url_strictly(url.replace('PORT', port))}: 200 OK Output: "
     assert Url.parse(url.replace("PORT", port)).target.encode() == target.encode("latin-1")
     first, *lines = server.heads[0].split(b"\r\n")
     assert first == f"GET {target} HTTP/1.1".encode("latin-1").lower()
@@ -235,3 +235,4 @@ def test_any_text_is_a_url_or_rejected(text: str) -> None:
         assert not any(byte < 0x20 or byte == 0x7F for byte in read.target.encode())
         assert isinstance(str(read) + read.hostname + read.authorization, str)
         mask_url(url)
+        mask_url_strictly(url)
