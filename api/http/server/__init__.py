@@ -2,7 +2,8 @@
 
 Reading order: `listener` binds the socket and loads TLS files. `serve` accepts connections and shuts down gracefully.
 `connection_limit` decides which connection to close when there are too many. `connection` serves one of them, over a
-plain or TLS `transport`. `wire` converts heads to and from ASGI, and `malformed` explains parse errors.
+plain or TLS `transport`; `plain_probe` is the cleartext that a TLS listener accepts.
+`wire` converts heads to and from ASGI, and `malformed` explains parse errors.
 `listener_state` is what connections share, including the `head_cache` for repeated requests.
 `request_memory` estimates what a connection claims from the agent's memory budget.
 `hypercorn_connection` takes the place of `connection` when Hypercorn is selected.

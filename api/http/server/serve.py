@@ -1,6 +1,7 @@
 """The accept loop and graceful shutdown."""
 
 import logging
+import ssl
 from collections.abc import Callable
 from functools import partial
 from socket import socket
@@ -13,6 +14,7 @@ from shoal.api.http.server.connection import Connection
 from shoal.api.http.server.connection_limit import ConnectionLimit, allowed_connections
 from shoal.api.http.server.listener import ListenConfig, listen
 from shoal.api.http.server.listener_state import App, Listener
+from shoal.api.http.server.plain_probe import TlsOrProbeTransport
 from shoal.api.http.server.transport import DetectingTransport, PlainTransport, TlsTransport, Transport
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.scheduler import cancel_when
@@ -117,10 +119,12 @@ class _Server:
             return PlainTransport(accepted)
         is_local = is_loopback(client_host)
         if is_local and tls.loopback_plaintext:
-            return DetectingTransport(accepted, tls.context)
-        if is_local or tls.is_trusted():
+            return DetectingTransport(accepted, tls.context, PlainTransport(accepted))
+        if not is_local and not tls.is_trusted():
+            return None
+        if tls.context.verify_mode == ssl.CERT_REQUIRED:
             return TlsTransport(accepted, tls.context)
-        return None
+        return TlsOrProbeTransport(accepted, tls.context)
 
     async def finish(self) -> None:
         """Close idle connections, end blocking queries and streams, and give other requests `GRACE_S` to finish."""

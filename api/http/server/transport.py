@@ -227,10 +227,10 @@ class DetectingTransport:
     request has the same timeout as on a plain listener.
     """
 
-    def __init__(self, connection: socket, context: ssl.SSLContext) -> None:
+    def __init__(self, connection: socket, context: ssl.SSLContext, plain: Transport) -> None:
         self._socket = connection
         self._context = context
-        self._chosen: Transport = PlainTransport(connection)
+        self._chosen = plain
         self._has_chosen = False
 
     async def handshake(self) -> None:
@@ -239,15 +239,19 @@ class DetectingTransport:
     async def receive(self) -> bytes:
         """Return bytes of HTTP, after the TLS handshake if the client starts one."""
         if not self._has_chosen:
-            is_tls = await self._peek() == TLS_HANDSHAKE_RECORD
-            self._has_chosen = True
-            if is_tls:
-                try:
-                    self._chosen = TlsTransport(self._socket, self._context)
-                except OSError as error:  # the client has disconnected already
-                    raise Disconnected from error
-                await self._chosen.handshake()
+            await self.choose()
         return await self._chosen.receive()
+
+    async def choose(self) -> None:
+        """Wait for the client's first byte, and complete the handshake of the transport that it selects."""
+        is_tls = await self._peek() == TLS_HANDSHAKE_RECORD
+        self._has_chosen = True
+        if is_tls:
+            try:
+                self._chosen = TlsTransport(self._socket, self._context)
+            except OSError as error:  # the client has disconnected already
+                raise Disconnected from error
+        await self._chosen.handshake()
 
     async def _peek(self) -> bytes:
         try:
