@@ -10,6 +10,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.rekey.rounds import rounds_s
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KeyStep, derive_key_id
+from shoal.protocol.wire.statement import SIGNS_CERTIFICATES
 
 
 def key_id_of(key: bytes) -> str:
@@ -35,6 +36,14 @@ class Keys:
         """The certificate of the cluster's CA as PEM, if it has one."""
         authority = self._node.authority
         return None if authority is None else authority.certificate
+
+    @property
+    def cluster_has_ca(self) -> bool:
+        """Whether this node knows that its cluster has a CA, even if it lacks the certificate."""
+        node = self._node
+        if node.authority is not None or node._state.files.requirements.has_ca:
+            return True
+        return any(member.record.capabilities & SIGNS_CERTIFICATES for member in node.membership.roster)
 
     @property
     def asking_s(self) -> float:

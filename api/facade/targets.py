@@ -1,6 +1,8 @@
 """Scrape targets: the addresses at which a monitoring system reaches the agents, or the instances of a service.
 
 A loopback address means something different on every host, so it is a target only for a client on the same host.
+
+Prometheus sends its token to every agent that it discovers, so in a cluster with a CA, one without TLS is no target.
 """
 
 from collections.abc import Iterable
@@ -70,8 +72,12 @@ def service_targets(facade: Facade, name: str, tags: frozenset[str], client: str
 
 
 def _locate(facade: Facade, instances: Iterable[Instance], client: str) -> Steps[list[Target]]:
-    """Skip the instances that have no port, or a loopback address on another host than the client's."""
+    """Skip the instances that have no port, or a loopback address on another host than the client's.
+
+    In a cluster with a CA, also skip the agents without TLS.
+    """
     local = facade.members.local()
+    needs_tls = facade.keys.cluster_has_ca
 
     def is_clients_host(node: CatalogNode) -> bool:
         if not is_loopback(client):
@@ -85,7 +91,9 @@ def _locate(facade: Facade, instances: Iterable[Instance], client: str) -> Steps
         if not host or ((packed := pack_host(host)) and ip_address(packed).is_unspecified):
             host = instance.node.address.host
         is_local = is_loopback(host) or f".{host.lower()}".endswith((".localhost", ".localhost."))
-        if service.port and (not is_local or is_clients_host(instance.node)):
+        is_agent = (service.id, service.name) == (METRICS_ID, AGENT_SERVICE)
+        exposes_token = needs_tls and is_agent and ("scheme", "https") not in service.meta
+        if service.port and not exposes_token and (not is_local or is_clients_host(instance.node)):
             targets.append(Target(format_host_port(host, service.port), instance))
         yield
     return targets

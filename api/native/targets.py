@@ -175,5 +175,6 @@ def _describe_omitted(names: Sequence[str]) -> str:
     more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
     return (
         f"Prometheus cannot discover {', '.join(names[:NAMES_MAX])}{more}: "
-        "run each agent with --offer-metrics and an --http address that Prometheus can reach"
+        "run each agent with --offer-metrics, an --http address that Prometheus can reach, and TLS if the cluster has "
+        "a CA"
     )

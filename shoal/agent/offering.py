@@ -23,15 +23,20 @@ _log = logging.getLogger("shoal.service")
 async def offer_metrics(facade: Facade, config: Config, http: Address | None, consul_http: Address | None) -> str:
     """Register the service `shoal` with a listener's port, dialect and scheme, or remove it if `offer_metrics` is off.
 
-    A loopback listener is offered only in a cluster that gossips on loopback.
-    A failure is logged and does not stop the agent.
+    A loopback listener is offered only in a cluster that gossips on loopback, and one without TLS only in a
+    cluster without a CA. A failure is logged and does not stop the agent.
 
     Returns:
         The IP address that was offered. Empty if there is none, or the listener is a wildcard.
     """
     held = facade.services.service(METRICS_ID)
     wanted = None
-    if config.offer_metrics:
+    if config.offer_metrics and not config.uses_tls and facade.keys.cluster_has_ca:
+        _log.warning(
+            "offer_metrics has no effect, because the cluster has a CA and Prometheus would send its token to this "
+            "node in cleartext: set http_tls_ca to the cluster's ca.pem"
+        )
+    elif config.offer_metrics:
         scheme = "https" if config.uses_tls else "http"
         wanted = _offer(facade.members.local().address.host, scheme, {"nomad": http, "consul": consul_http})
     try:

@@ -3,7 +3,7 @@
 import os
 import sys
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -76,7 +76,8 @@ def check(**flags: object) -> None:
 def show(as_json: bool, **flags: object) -> None:
     """Show each setting's value and source, and the services and checks defined in files.
 
-    The source is a flag, an environment variable, a file, the join token or the default. Secrets are masked.
+    The source is a flag, an environment variable, a file, the join token, the key file or the default. Secrets are
+    masked.
 
     \b
     Examples:
@@ -190,10 +191,27 @@ def _inherit(loaded: Loaded) -> Loaded:
     return replace(loaded, config=config, sources=sources)
 
 
+def _add_operator_key(loaded: Loaded) -> Loaded:
+    """Add the operator key that the node takes from a key file, or has kept from one."""
+    from shoal.node.acl_guard import add_operator_key, find_obligations, read_history
+    from shoal.node.storage.preview import preview_store
+
+    config = loaded.config
+    if config.revocation_operator_key is not None:
+        return loaded
+    # `check` reports what is wrong with the data directory.
+    with suppress(StoreError), preview_store(config.data_dir) or nullcontext() as store:
+        history = read_history(store, config.data_dir if store is None else store.path.parent, config.key_file)
+        config = add_operator_key(config, find_obligations(history, history.cluster_id))
+    if config.revocation_operator_key is None:
+        return loaded
+    return replace(loaded, config=config, sources={**loaded.sources, "revocation_operator_key": Source("key file")})
+
+
 def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
     """Load and validate the configuration. Raises BadSetting if the agent would not start with it."""
     try:
-        loaded = _inherit(load(flags, os.environ))
+        loaded = _add_operator_key(_inherit(load(flags, os.environ)))
         from shoal.agent import dry_run  # imports the HTTP stack, so only after the settings have parsed
 
         dry_run.check_start(loaded.config)

@@ -40,7 +40,8 @@ def list_warnings(survey: Survey) -> Iterator[str]:
     if survey.omitted:
         yield (
             f"Prometheus cannot discover {_join_names(survey.omitted)}: "
-            "run each agent with --offer-metrics and an --http address that Prometheus can reach"
+            "run each agent with --offer-metrics, an --http address that Prometheus can reach, and TLS if the cluster "
+            "has a CA"
         )
     if all(agent.is_on_loopback for agent in survey.agents):
         yield "the agents listen on loopback, so Prometheus must run on their host"

@@ -85,20 +85,24 @@ def survey_cluster(
         ClientError: if a request fails, the agent's view is incomplete, or no live agent offers its metrics.
     """
     agents = _list_agents(client)
+    listing = client.members("alive", "suspect")
+    has_ca = any(member.get("is_signer") for member in listing["members"])
+    if has_ca:  # an agent of an earlier release also lists those that would get the token in cleartext
+        agents = [agent for agent in agents if agent.uses_tls]
+        if not agents:
+            raise ClientError("no agent with TLS offers its metrics: run one with --offer-metrics and --http-tls-ca")
     sources = choose_sources(agents)
     if not sources:
         raise ClientError(
             "every agent that offers its metrics has failed: restart one, or run a live agent with --offer-metrics"
         )
-    listing = client.members("alive", "suspect")
     offering = {agent.id for agent in agents}
     security = client.status()["security"]
     tls = None
     if any(agent.uses_tls for agent in agents):
         authorities = _find_authorities(client, ca_file)
         trusts_system = not authorities and _is_verified_by_system(client)
-        is_automatic = any(member.get("is_signer") for member in listing["members"])
-        tls = Tls(authorities, trusts_system, has_client_certificate, COMMON_NAME if is_automatic else "")
+        tls = Tls(authorities, trusts_system, has_client_certificate, COMMON_NAME if has_ca else "")
     verification = None if tls is None else Verification(tls.authorities, tls.server_name)
     _, port = split_host_port(sources[0].address)
     lasting = find_lasting(client, addresses, [agent.name for agent in agents], port, verification)

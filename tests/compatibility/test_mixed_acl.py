@@ -1,4 +1,4 @@
-"""The requirement to set `acl` follows a data directory through upgrades and rollbacks."""
+"""What the key file requires follows a data directory through upgrades and rollbacks."""
 
 import os
 import signal
@@ -53,3 +53,15 @@ def test_host_that_joined_with_only_the_key_file_is_upgraded(agent, released, tm
     key_file.write_text(asking)
     for command in (released, COMMAND):
         run_once(agent, command, "--key-file", key_file)
+
+
+def test_operator_key_and_tls_outlast_a_rollback_without_the_key_file(agent, released, tmp_path):
+    assert run_shoal("init", "--tls", str(tmp_path / "prod")).returncode == 0
+    run_once(agent, COMMAND, "--acl", "--key-file", tmp_path / "prod/cluster.key")
+    copy = agent.data_dir / "cluster.key"
+    written = copy.read_text()
+    assert "uses TLS" in written
+    assert "operator key" in written
+    run_once(agent, released, "--acl", "--key-file", copy)
+    run_once(agent, COMMAND, "--acl")
+    assert copy.read_text() == written

@@ -4,11 +4,14 @@ import pytest
 
 from shoal.agent.offering import offer_metrics
 from shoal.api.facade.tokens import Scope
+from shoal.node.tls.authority import Authority
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
+from shoal.protocol.swim.keys.key_file import Requirements
 from shoal.protocol.swim.peer_table import GIVE_UP_S, FirstSync
+from shoal.protocol.wire.statement import CAPABILITIES, SIGNS_CERTIFICATES
 from tests.api.http_client import fetch, fetch_app, make_app
 from tests.api.memory_node import MemoryNode, identity, member_id, remote_service, token_of, token_without
 from tests.node.cut_off import wait
@@ -199,3 +202,24 @@ async def test_a_loopback_listener_is_not_offered_to_other_hosts(caplog, tmp_pat
         await offer_metrics(view, config, loopback, Address("0.0.0.0", 8500))
         (group,) = (await fetch(view, "GET", PATH)).json
         assert (group["targets"], group["labels"]["__scheme__"]) == (["10.0.0.1:8500"], scheme)
+
+
+@pytest.mark.parametrize("evidence", ["certificate", "key file", "signer"])
+async def test_agents_without_tls_are_no_targets_in_a_cluster_with_a_ca(evidence, caplog):
+    view = offering_cluster()
+    offer(view, 2, meta=(*OLD_META, ("scheme", "https")))
+    offer(view, 3, meta=(*OLD_META, ("scheme", "http")))
+    view.add_remote("n3", Service("web", "web", (), "", 9000, (("scheme", "http"),)))
+    if evidence == "certificate":
+        view.node._components.authority = Authority("CA")
+    elif evidence == "key file":
+        view.node._state.files.requirements = Requirements(has_ca=True)
+    else:
+        view.change_member(2, capabilities=CAPABILITIES | SIGNS_CERTIFICATES)
+    for query in ("", "?service=shoal"):
+        assert await addresses(view, query) == ["127.0.0.1:82"]
+    assert "n3" in caplog.text
+    assert await addresses(view, "?service=web") == ["127.0.0.1:9000"]
+
+    await offer_metrics(view, view.config.replace(offer_metrics=True), Address("0.0.0.0", 4646), None)
+    assert not view.services.services()  # other agents may run a release that would list it
