@@ -6,7 +6,6 @@ from typing import Final
 from shoal.node.runtime.url_mask import UrlSecrets
 from shoal.protocol.catalog.check import Check
 from shoal.protocol.catalog.definition import CheckDefinition
-from shoal.protocol.catalog.external_definition import ExternalDefinition
 
 _URL: Final = re.compile(r"""(?<=\w:)//[^\s"']+""")
 _URL_WITHOUT_SCHEME: Final = re.compile(
@@ -58,11 +57,3 @@ def mask_external_output(check: Check, service_name: str) -> str:
     args = tuple(values.get("ScriptArgs", ()))
     definition = CheckDefinition(service_id=check.service_id, http=values.get("HTTP", ""), headers=headers, args=args)
     return mask_output(definition, service_name, check.output)
-
-
-def external_secrets_of(external: ExternalDefinition) -> UrlSecrets:
-    """Like `secrets_of`, for a check that an outside monitor runs."""
-    values = external.values
-    headers = tuple((name, tuple(texts)) for name, texts in values.get("Header", {}).items())
-    args = tuple(values.get("ScriptArgs", ()))
-    return secrets_of(CheckDefinition("", "", http=values.get("HTTP", ""), headers=headers, args=args))

@@ -5,13 +5,16 @@ from base64 import b64encode
 
 import pytest
 
+from shoal import Config, open_node
 from shoal.node.services.checks.http import check_http
 from shoal.node.services.checks.runner import perform
 from shoal.node.services.checks.script import check_script
 from shoal.node.services.checks.secrets import secrets_of
+from shoal.protocol.catalog.service import Service
 from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 from tests.node.services.checks.sample import answer_with, definition, serving
+from tests.support.polling import until
 
 KEY = "9fK2mQ7xLp0aZr4T"
 BASIC = b64encode(b"monitor:s3cret!").decode()
@@ -198,3 +201,23 @@ async def test_output_of_an_external_check_is_masked():
     (listed,) = (await fetch_consul(view, "GET", "/v1/health/node/db")).json
     assert listed["Output"] == "HTTP GET http://db/***/health: 401 Output: ***"
     assert listed["Definition"]["HTTP"] == url
+
+
+async def test_external_check_shows_only_its_service_in_a_path():
+    view = MemoryNode(1)
+    url = "http://db/orders/orders-1/sesame"
+    check = {"Name": "up", "ServiceID": "orders-1", "Definition": {"HTTP": url}, "Output": f"HTTP GET {url}: 401"}
+    node = {"Node": "db", "Address": "192.0.2.1", "Check": check}
+    for request in (node | {"Service": {"ID": "orders-1", "Service": "orders"}}, node):
+        await fetch_consul(view, "PUT", "/v1/catalog/register", request)
+        (listed,) = (await fetch_consul(view, "GET", "/v1/health/node/db")).json
+        assert listed["Output"] == "HTTP GET http://db/orders/orders-1/***: 401"
+
+
+@pytest.mark.slow
+async def test_node_gives_a_check_the_name_of_its_service(tmp_path, closed_address):
+    async with open_node(Config.lan(name="owner", bind="127.0.0.1:0", data_dir=tmp_path / "owner")) as node:
+        check = definition(http=f"http://{closed_address}/orders/orders-1/sesame", interval_s=1.0)
+        await node.services.register_service(Service(id="orders-1", name="orders"), [check])
+        await until(lambda: node.services.check("c").output)
+        assert f'"http://{closed_address}/orders/orders-1/***"' in node.services.check("c").output
