@@ -101,3 +101,9 @@ async def test_cluster_tokens_are_off_by_default():
     view, (token, body) = MemoryNode(), issue()
     assert (await fetch(view, "POST", GRANTS, ADMIN, body)).status == 400
     assert await statuses(view, token) == [401, 403, 403, 403]
+
+
+@pytest.mark.parametrize(("ahead_ms", "status"), [(60_000, 201), (8 * 3_600_000, 400), (10**11, 400)])
+async def test_clock_that_is_ahead_cannot_multiply_a_tokens_lifetime(ahead_ms, status):
+    _, body = issue(age_ms=-ahead_ms, lifetime_ms=3_600_000)
+    assert (await fetch(make_node(), "POST", GRANTS, ADMIN, body)).status == status
