@@ -31,6 +31,8 @@ class KeysAnswer(TypedDict):
     """The cluster keys installed on this node."""
 
     keys: Sequence[KeyAnswer]
+    version: NotRequired[int]
+    """The highest version among the key changes. One that is signed with the operator key must exceed it."""
     ca_certificate: NotRequired[str]
     """The certificate of the cluster's CA as PEM, if it has one."""
 
@@ -55,6 +57,10 @@ class RotationAnswer(TypedDict):
     """Failed members, which receive the new key when they return."""
     left_out: Sequence[str]
     """Members that joined after the revocation and do not receive the new key."""
+    reaped: NotRequired[Sequence[str]]
+    """Members that were reaped as failed, the most recent first. They do not receive the new key."""
+    summary: NotRequired[Sequence[str]]
+    """The lines that `shoal keys rotate` prints, with commands in backticks."""
 
 
 class RevocationAnswer(TypedDict):

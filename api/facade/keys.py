@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from shoal.api.answers.rotation_summary import summarize_rotation
 from shoal.api.answers.security import KeyAnswer, RotationAnswer
 from shoal.node.cluster.keyring import parse_key_id
 from shoal.node.cluster.revoker import NotActive
@@ -44,6 +45,11 @@ class Keys:
         if node.authority is not None or node._state.files.requirements.has_ca:
             return True
         return any(member.record.capabilities & SIGNS_CERTIFICATES for member in node.membership.roster)
+
+    @property
+    def version(self) -> int:
+        """The version that a signed change must exceed."""
+        return self._keys.keyring.highest_version
 
     @property
     def asking_s(self) -> float:
@@ -109,14 +115,17 @@ class Keys:
         await self._require_members()
         done = await self._keys.rotate([self._keys.open_change(raw) for raw in statements])
         await self._record("key-rotate", done.key_id.hex(), "became the cluster key in a rotation")
-        return RotationAnswer(
+        answer = RotationAnswer(
             key=done.key_id.hex(),
             retired=[key_id.hex() for key_id in done.retired],
             added=[key_id.hex() for key_id in done.added],
             missing=self._names(done.missing),
             away=self._names(done.away),
             left_out=self._names(done.left_out),
+            reaped=[contact.name for contact in self._node.member_list.reaped.contacts()],
         )
+        answer["summary"] = summarize_rotation(answer)
+        return answer
 
     async def _check_retirement(self, key_id: bytes) -> None:
         if self._keys.keyring.was_used(key_id):  # no member depends on any other key

@@ -33,7 +33,7 @@ class KeyRoutes(Handlers):
     @operation(Scope.ADMIN, PRETTY, answer=KeysAnswer)
     def list(self, request: Request) -> Response:
         """List the cluster keys, and how many members have confirmed each."""
-        answer: KeysAnswer = {"keys": self._facade.keys.list()}
+        answer: KeysAnswer = {"keys": self._facade.keys.list(), "version": self._facade.keys.version}
         if (certificate := self._facade.keys.ca_certificate) is not None:
             answer["ca_certificate"] = certificate
         return json_response(request, answer)

@@ -15,11 +15,11 @@ from shoal.node.storage.error import StoreError, already_in_effect
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
-from shoal.protocol.rekey.rotation import RotationDone, Step, rotate
+from shoal.protocol.rekey.rotation import RotationDone, RotationIncomplete, Step, rotate
 from shoal.protocol.rekey.rounds import ASK_PAUSE_S, ask_once, ask_until, rounds_s
 from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KeyChange, KeyStep
+from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_ID_SIZE, KEY_VERSION_MAX, KeyChange, KeyStep
 
 ASK_ROUNDS_MAX = 600
 """A new key is resent for two minutes to members that have not confirmed it."""
@@ -227,7 +227,7 @@ class ClusterKeys:
         steps.
 
         Raises:
-            RotationIncomplete: keys were changed elsewhere meanwhile.
+            RotationIncomplete: keys were changed elsewhere meanwhile, or `signed` is older than the primary key.
             OperatorKeyRequired: only the operator's key changes keys here, and `signed` lacks one.
             InvalidRequest: the new key is refused.
             StoreError: the disk is full or failing.
@@ -239,6 +239,7 @@ class ClusterKeys:
 
         key = next((change.key for change in signed if change.step is KeyStep.ADD), random_bytes(CLUSTER_KEY_SIZE))
         async with self._rotation_lock:
+            self._check_supersedes(signed)
             steps = rotate(self._driver.keys, lambda: self._driver.now, key, sign)
             refused: InvalidRequest | None = None
             try:
@@ -248,6 +249,16 @@ class ClusterKeys:
                 return cast(RotationDone, end.value)
             finally:
                 steps.close()
+
+    def _check_supersedes(self, signed: Sequence[KeyChange]) -> None:
+        """Reject a rotation that would distribute its key, and then fail to make it primary."""
+        in_use = self.keyring.primary_stamp
+        for change in signed:
+            if change.step is KeyStep.USE and change.version <= in_use < KEY_VERSION_MAX:
+                raise RotationIncomplete(
+                    f"the rotation is signed with version {change.version}, but the key in use has {in_use}, so no key "
+                    "was changed: try again with a `shoal` command that is at least as new as this agent"
+                )
 
     async def _carry_out(self, step: Step) -> InvalidRequest | None:
         """Perform one step of a rotation. Return the error if a change was rejected."""

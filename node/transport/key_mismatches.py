@@ -25,6 +25,10 @@ class KeyMismatches:
         """Record a handshake that failed, whichever side began it."""
         put_bounded(self._times, host, now, HOSTS_MAX, refresh=True)
 
+    def recent(self, since: float) -> dict[str, float]:
+        """Return the time of each host's last mismatch since a time, the latest first."""
+        return {host: at for host, at in reversed(self._times.items()) if at >= since}
+
     def find(self, host: str, since: float) -> float | None:
         """Return the time of a host's last mismatch, unless it was before `since`."""
         at = self._times.get(host)

@@ -1,9 +1,11 @@
 """Commands for the cluster's keys: keys new, operator, ca, list, rotate, add, use, retire."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
 
+from shoal.api.answers.rotation_summary import JOIN_TOKENS_KEPT, summarize_rotation
 from shoal.api.native.answers import KeyAnswer, KeyChangeAnswer, RotationAnswer
 from shoal.cli.completion import complete_keys
 from shoal.cli.lazy_group import CommandGroup
@@ -139,31 +141,23 @@ def rotate(session: Session, operator_key: Path | None) -> None:
         print_json(done)
     else:
         print_rotation(done)
-        print_text("join tokens stay valid, except those that were created before a node was revoked")
 
 
-def rotate_key(session: Session, operator_key: Path | None) -> RotationAnswer:
+def rotate_key(session: Session, operator_key: Path | None, just_revoked: Sequence[str] = ()) -> RotationAnswer:
     """Replace the cluster key, signing the changes if an operator key is given."""
     from shoal.cli.operator_signature import OperatorSignature
 
-    body = None if operator_key is None else {"statements": OperatorSignature(session.client, operator_key).rotation()}
+    body = None
+    if operator_key is not None:
+        body = {"statements": OperatorSignature(session.client, operator_key).rotation(just_revoked)}
     path = f"{KEYS_PATH}/rotate"
     return session.client.request("POST", path, body=body, answer=RotationAnswer, timeout=ROTATE_TIMEOUT_S)
 
 
-def print_rotation(done: RotationAnswer) -> None:
+def print_rotation(done: RotationAnswer, about_join_tokens: str = JOIN_TOKENS_KEPT) -> None:
     """Print the new key's ID, and the members that do not have it yet."""
-    key_id = escape(done["key"])
-    print_text(f"the cluster key is now {key_id}; new nodes need a join token or a member's `cluster.key`")
-    for field, message in (
-        ("added", "unused keys that members added during the rotation (see `shoal keys list`)"),
-        ("missing", "these members will receive the new key as soon as they respond"),
-        ("away", "these members are down, and will receive the new key when they return"),
-        ("left_out", "these members joined after the revocation; restart them with a copy of the new key"),
-    ):
-        names = done.get(field)
-        if isinstance(names, list) and names:
-            print_text(f"{message}: {escape(', '.join(map(str, names)))}")
+    for line in summarize_rotation(done, about_join_tokens):
+        print_text(escape(line))
 
 
 @keys.command(short_help="Create a key and distribute it to all members.")

@@ -12,6 +12,7 @@ its own member list and catalog. Causes are examined before their symptoms, so t
     reachability       dead datacenters, failed, flapping and unreachable members, and faulty paths
     packet_loss        the notes that say where probes are being lost
     wrong_key          advice for a host whose cluster key is rejected
+    rejected_hosts     the note about hosts that lack the cluster key
     differences        settings and clocks that should agree
     datacenters        the note that lists them
     tally, services    counting and judging the instances of each service

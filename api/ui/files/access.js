@@ -64,11 +64,14 @@ export class AccessView {
   #offerRotation() {
     return make("p", {}, this.#changes.offer({
       title: "Rotate the cluster key", name: this.#cluster.shortId,
-      effect: "A new key is sent to all members, and the old keys are retired. Members that are down receive it when they return. Revoked nodes do not receive it.",
+      effect: "A new key is sent to all members, and the old keys are retired. Members that are down receive it when they return. Reaped and revoked nodes do not receive it.",
       signed: [["", "shoal keys rotate"]],
+      hasResult: true,
       run: async () => {
-        await change("POST", "/v1/cluster/keys/rotate", {});
+        const done = await change("POST", "/v1/cluster/keys/rotate", {});
         this.render();
+        const names = [done.missing, done.away, done.left_out, done.reaped].flat();
+        return done.summary.map((line) => prose(line, names));
       },
     }));
   }

@@ -26,7 +26,8 @@ export class Changes {
    * - `subject`, the member that it concerns;
    * - `reason`, the label of a text field whose value is passed to `run`;
    * - `signed`, the alternative commands if there is an operator key, each as [introduction, command];
-   * - `next`, the step that must follow it, in the same form.
+   * - `next`, the step that must follow it, in the same form;
+   * - `hasResult`, if `run` resolves to lines that the user must see, each as children for `make`.
    */
   offer(change) {
     const open = () => (change.signed && this.#status.hasOperatorKey ? this.#showCommands(change) : this.#ask(change));
@@ -54,7 +55,7 @@ export class Changes {
   }
 
   #ask(change) {
-    const { title, effect, name, reason, next } = change;
+    const { title, effect, name, reason, next, hasResult } = change;
     const typed = make("input", { id: "typed", autocomplete: "off", spellcheck: "false", required: true });
     const why = reason ? make("input", { id: "reason", autocomplete: "off" }) : null;
     const progress = make("p", { role: "status" });
@@ -74,11 +75,12 @@ export class Changes {
       const outcome = this.#run(() => change.run(why?.value ?? ""), setPending, isShown);
       const report = () => this.#report(change, outcome);
       this.#dialog.addEventListener("close", report, { once: true });
-      const error = await outcome;
+      const { error, result } = await outcome;
       if (!isShown()) return;
       this.#dialog.removeEventListener("close", report);
       if (error?.code === "OPERATOR_KEY_REQUIRED") this.#showCommands(change); // the status had not arrived yet
       else if (error) failure.replaceChildren(...prose(describe(error), [name, why?.value ?? ""]));
+      else if (hasResult) this.#show(title, make("p", {}, "Done."), resultList(result), this.#closeButton("Close"));
       else if (next) this.#show(title, make("p", {}, "Done."), step(next), this.#closeButton("Close"));
       else this.#dialog.close();
     };
@@ -91,25 +93,26 @@ export class Changes {
     this.#show(title, form);
   }
 
-  /** Send a request, and again with an admin token if it needs one and the dialog is still open. Return its error or null. */
+  /** Send a request, and again with an admin token if it needs one and the dialog is still open. Return its `result` or `error`. */
   async #run(send, setPending, isShown) {
     const attempt = () => {
       setPending(true);
-      return send().then(() => null, (error) => error).finally(() => setPending(false));
+      return send().then((result) => ({ result }), (error) => ({ error })).finally(() => setPending(false));
     };
-    const error = await attempt();
-    const shouldRetry = error?.needsToken && isShown() && await this.#logIn("This change requires an admin token.");
-    return shouldRetry ? attempt() : error;
+    const outcome = await attempt();
+    const shouldRetry = outcome.error?.needsToken && isShown() && await this.#logIn("This change requires an admin token.");
+    return shouldRetry ? attempt() : outcome;
   }
 
   /** Show a notice that follows an action to its outcome. */
-  async #report({ title, subject, name, next }, outcome) {
+  async #report({ title, subject, name, next, hasResult }, outcome) {
     const text = make("span", {}, SENT);
     const dismiss = make("button", { onclick: () => notice.remove() }, "Dismiss");
     const notice = make("p", { class: "notice" }, make("b", {}, subject ? `${title} ${subject}` : title), ": ", text, " ", dismiss);
     this.#notices.append(notice);
-    const error = await outcome;
+    const { error, result } = await outcome;
     if (error) text.replaceChildren(...prose(describe(error), [name]));
+    else if (hasResult) text.replaceChildren("Done.", resultList(result));
     else text.replaceChildren("Done.", ...(next ? prose(` ${next[0]} \`${next[1]}\``) : []));
   }
 }
@@ -117,6 +120,10 @@ export class Changes {
 function describe(error) {
   if (error.needsToken) return "Nothing was changed, because this requires an admin token.";
   return error.status ? error.message : LOST;
+}
+
+function resultList(lines) {
+  return make("ul", {}, lines.map((line) => make("li", {}, line)));
 }
 
 function step([text, command]) {

@@ -114,6 +114,16 @@ class Keyring:
         return self._held[self.primary].used
 
     @property
+    def highest_version(self) -> int:
+        """The version that a new change must exceed, because the clock that dated an earlier one may have been ahead.
+
+        The maximum cannot be exceeded, and does not count. Otherwise one change with it would saturate all later ones.
+        """
+        keys = (*self._held.values(), *(former.one for former in self._former.values()))
+        versions = (version for one in keys for version in (one.added, one.used))
+        return max((version for version in versions if version < KEY_VERSION_MAX), default=0)
+
+    @property
     def changes(self) -> tuple[KeyChange, ...]:
         """The changes that bring a peer up to date, in merge order."""
         return tuple(self._changes[key] for key in sorted(self._changes))
@@ -184,7 +194,7 @@ class Keyring:
             raise InvalidRequest(f"key {key_id.hex()} is already installed")
         if key_id in self._retired:
             raise InvalidRequest(f"key {key_id.hex()} was retired: create a new one with `shoal keys add`")
-        return _later(now_ms, max(held.added for held in self._held.values()))
+        return _later(now_ms, max(self.highest_version, *(held.added for held in self._held.values())))
 
     def plan_use(self, key_id: bytes, now_ms: int) -> int:
         """Return the version for a change that makes a key primary.
@@ -193,7 +203,7 @@ class Keyring:
             InvalidRequest: the key is not installed.
         """
         self._check_held(key_id)
-        return _later(now_ms, self.primary_stamp)
+        return _later(now_ms, max(self.highest_version, self.primary_stamp))
 
     def plan_retire(self, key_id: bytes, now_ms: int) -> int:
         """Return the version for a change that retires a key.

@@ -21,7 +21,10 @@ async def test_key_list_has_ids_and_counts_but_no_secrets() -> None:
     view = MemoryNode()
     primary = view.node.driver.keyring.primary.hex()
     answer = (await fetch(view, "GET", KEYS, ADMIN)).json
-    assert answer == {"keys": [{"id": primary, "state": "primary", "shown_count": 1, "member_count": 3}]}
+    assert answer == {
+        "keys": [{"id": primary, "state": "primary", "shown_count": 1, "member_count": 3}],
+        "version": view.node.driver.keyring.primary_stamp,
+    }
 
 
 @pytest.mark.parametrize("body", [b"", b"  ", b"{}", b'{"key": null}'])

@@ -4,7 +4,7 @@ import json
 from base64 import b64encode
 from datetime import datetime
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import ANY, AsyncMock
 
 import pytest
 import trio
@@ -123,7 +123,16 @@ async def test_key_is_rotated() -> None:
     new = view.node.driver.keyring.primary.hex()
     assert (answer.status, answer.json) == (
         200,
-        {"key": new, "retired": [old], "added": [], "missing": [], "away": ["n2"], "left_out": []},
+        {
+            "key": new,
+            "retired": [old],
+            "added": [],
+            "missing": [],
+            "away": ["n2"],
+            "left_out": [],
+            "reaped": [],
+            "summary": ANY,
+        },
     )
     too_many = b'{"statements": ' + b'["' + b'","' * 16 + b'"]}'
     for body in (b'{"statements": ["?"]}', b'{"statements": ["YQ=="]}', b'{"statement": "YQ=="}', too_many):

@@ -124,3 +124,25 @@ def test_operator_key_commands_work_when_pasted(page: Page, tmp_path: Path) -> N
         paste(cluster, rotate)
         assert keys() != second_keys
         assert not page.evaluate("document.getElementById('login').open")
+
+
+def test_rotation_shows_what_the_command_prints(page: Page, tmp_path: Path) -> None:
+    """The replacement of a revoked host joins before the rotation, and so does not get the key."""
+    with running_cluster(tmp_path, 2) as cluster:
+        seed = cluster.seed
+        assert seed.shoal("peers", "delete", cluster.agent("n2").id, "--keep-key").returncode == 0
+        cluster.spawn().wait_listening()
+        wait_until("n3 has joined", lambda: seed.sees("n3", "alive"))
+        page.open(f"{seed.url}/ui/#security")
+        click(page, "#access .part > p > button")
+        confirm(page, page.evaluate("document.querySelector('#change label code').innerText"))
+        sign_in(page, seed.token)
+        page.wait("!!document.querySelector('#change li')")
+        shown = page.evaluate("[...document.querySelectorAll('#change li')].map((one) => one.innerText)")
+        (first_key,) = seed.get("/v1/cluster/keys")["keys"]
+        assert any(line.endswith(": n3") for line in shown)
+
+        printed = seed.shoal("keys", "rotate").stdout
+        (second_key,) = seed.get("/v1/cluster/keys")["keys"]
+        expected = printed.replace(second_key["id"], first_key["id"]).replace("`", "").splitlines()
+        assert [shown[0], shown[-1]] == [expected[0], expected[-1]]

@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
+from shoal.node.clock import unix_ms
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.ulid import ClusterId, format_ulid, parse_ulid
-from shoal.protocol.wire.key_change import KeyChange, KeyStep
+from shoal.protocol.wire.key_change import KEY_VERSION_MAX, SHUT_OUT_MAX, KeyChange, KeyStep
 from shoal.protocol.wire.statement import Revocation
 from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, ID_3, FakeAgent
@@ -73,6 +74,58 @@ def test_revocation_version_exceeds_the_stored_version(agent: FakeAgent, run: Ru
     )
     assert run("peers", "revoke", ID_3.lower(), "--operator-key", str(operator_key)).exit_code == 0
     assert _open(agent).version == FUTURE_MS
+
+
+def _signed_changes(agent: FakeAgent, run: Run, operator_key: Path, words: str, keys: dict[str, Any]) -> list[Any]:
+    """Run a command against an agent whose key list has these extra fields, and return the changes that it signed."""
+    agent.answer("GET /v1/cluster/keys", {"keys": [{"id": "01020304"}], **keys})
+    agent.answer("POST /v1/cluster/keys", {"id": "01020304"})
+    agent.answer(f"POST {ROTATE}", {"key": "05060708"})
+    result = run(*words.split(), "--operator-key", str(operator_key))
+    assert result.exit_code == 0, result.stderr
+    body = agent.last().body
+    verifier = Verifier(ClusterId(parse_ulid(ID_1)), lambda _: None, operator_key=OPERATOR.public_key)
+    return [verifier.open_statement(b64decode(text)) for text in body.get("statements") or [body["statement"]]]
+
+
+@pytest.mark.parametrize(
+    "words", ["keys rotate", "keys add", "keys use 01020304", "keys retire 01020304", f"peers delete {ID_3} --rotate"]
+)
+def test_key_change_is_signed_above_the_agents_version(
+    agent: FakeAgent, run: Run, operator_key: Path, words: str
+) -> None:
+    _set_revocations(agent)
+    changes = _signed_changes(agent, run, operator_key, words, {"version": FUTURE_MS})
+    assert all(change.version > FUTURE_MS for change in changes)
+
+
+@pytest.mark.parametrize("keys", [{}, {"version": 5}])
+def test_key_change_is_otherwise_signed_with_the_time(
+    agent: FakeAgent, run: Run, operator_key: Path, keys: dict[str, Any]
+) -> None:
+    _set_revocations(agent)
+    before_ms = unix_ms()
+    changes = _signed_changes(agent, run, operator_key, "keys rotate", keys)
+    assert all(before_ms <= change.version <= unix_ms() for change in changes)
+
+
+@pytest.mark.parametrize("version", ["x", -1, KEY_VERSION_MAX])
+def test_no_key_change_is_signed_after_an_invalid_version(
+    agent: FakeAgent, run: Run, operator_key: Path, version: object
+) -> None:
+    _set_revocations(agent)
+    agent.answer("GET /v1/cluster/keys", {"keys": [], "version": version})
+    assert run("keys", "rotate", "--operator-key", str(operator_key)).exit_code == 1
+    assert all(asked.method == "GET" for asked in agent.asked)
+
+
+def test_rotation_excludes_the_deleted_peer_although_other_revocations_have_later_dates(
+    agent: FakeAgent, run: Run, operator_key: Path
+) -> None:
+    later = [revocation(format_ulid(bytes([n]) * 16), version=FUTURE_MS) for n in range(SHUT_OUT_MAX)]
+    _set_revocations(agent, revocation(ID_3, version=1), *later)
+    added, *_ = _signed_changes(agent, run, operator_key, f"peers delete {ID_3} --rotate", {})
+    assert added.shuts_out(parse_ulid(ID_3))
 
 
 def _no_file(path: Path) -> None:

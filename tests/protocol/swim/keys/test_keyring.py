@@ -361,3 +361,14 @@ def test_new_key_file_is_adopted_in_full() -> None:
     use_key(cluster, id_of(1), NOW_MS + 2)
     assert keyring.merge(cluster)
     assert keyring.digest == cluster.digest
+
+
+@pytest.mark.parametrize(("added", "used"), [(NOW_MS * 2, NOW_MS), (NOW_MS, NOW_MS * 2)])
+def test_new_change_exceeds_the_versions_of_both_steps(added: int, used: int) -> None:
+    keyring = Keyring.from_keys(CLUSTER, [(added, key_of(1)), (1, key_of(2))], 0, used)
+    assert keyring.plan_add(key_of(3), NOW_MS) == keyring.plan_use(id_of(2), NOW_MS) == NOW_MS * 2 + 1
+
+
+def test_unused_key_with_the_maximum_version_does_not_saturate_a_use() -> None:
+    keyring = Keyring.from_keys(CLUSTER, [(5, key_of(1)), (KEY_VERSION_MAX, key_of(2))], 0, 5)
+    assert (keyring.highest_version, keyring.plan_use(id_of(2), NOW_MS)) == (5, NOW_MS)

@@ -1,0 +1,89 @@
+"""A member that was reaped before a rotation is locked out, and the operator is told."""
+
+import pytest
+import trio
+
+from shoal.protocol.ulid import format_ulid
+from shoal.simulations.operations import simulated
+from tests.support.effort import long_cases
+
+pytestmark = pytest.mark.slow
+
+REAP_AFTER_S = 120
+SETTLED_S = 70
+
+
+async def rotate(machine):
+    reply = await machine.http("/v1/cluster/keys/rotate", "POST")
+    assert reply.status == 200
+    return reply.json()
+
+
+async def notes_about(machine, other):
+    status = await machine.status()
+    assert status["verdict"] == "healthy", status["findings"]
+    return [note for note in status["notes"] if other.address in note]
+
+
+async def lock_out(cluster, machine):
+    """Let a machine miss a rotation after it was reaped, and start it again."""
+    await trio.sleep(SETTLED_S)
+    await machine.lose()
+    await trio.sleep(REAP_AFTER_S + 30)
+    await rotate(cluster["n1"])
+    assert not await notes_about(cluster["n1"], machine)
+    await machine.start()
+    await trio.sleep(30)
+
+
+@pytest.mark.parametrize("pause", ["down during the reaping", *long_cases("none", "restart", "crash")])
+@simulated(nodes=7, reap_after=REAP_AFTER_S)
+async def test_rotation_names_only_the_members_that_were_reaped_as_failed(cluster, pause):
+    n1, off, left, forced, revoked, replaced, returned = cluster.machines
+    await trio.sleep(SETTLED_S)
+    revoked_id = format_ulid(revoked.node.local.id)
+    await left.leave()
+    for machine in (off, forced, revoked, replaced, returned):
+        await machine.lose()
+    await trio.sleep(30)
+    await n1.force_leave(forced.name)
+    await n1.http("/v1/cluster/revocations", "POST", {"id": revoked_id, "revoked": True})
+    successor = await cluster.add(name=replaced.name)
+    await trio.sleep(10)
+    await successor.leave()
+    if pause == "down during the reaping":
+        await n1.stop()
+    await trio.sleep(REAP_AFTER_S + 30)
+    if pause == "restart":
+        await n1.stop()
+    elif pause == "crash":
+        await n1.crash()
+    if pause != "none":
+        await n1.start()
+    await returned.start()
+    await trio.sleep(REAP_AFTER_S + 30)
+
+    done = await rotate(n1)
+    assert (done["reaped"], done["away"]) == ([off.name], [])
+    assert sum(line.endswith(off.name) for line in done["summary"]) == 1
+
+
+@simulated(nodes=2, reap_after=REAP_AFTER_S)
+async def test_member_that_returned_after_a_forced_leave_is_named_when_it_fails(cluster):
+    n1, n2 = cluster.machines
+    await n2.lose()
+    await trio.sleep(30)
+    await n1.force_leave("n2")
+    await n2.start()
+    await cluster.converge()
+    await n2.lose()
+    await trio.sleep(30)
+    done = await rotate(n1)
+    assert (done["reaped"], done["away"]) == ([], ["n2"])
+    await trio.sleep(REAP_AFTER_S)
+    assert (await rotate(n1))["reaped"] == ["n2"]
+
+    cluster.key_file.write_text((n1.data_dir / "cluster.key").read_text())
+    await cluster.add(name="n2")
+    await cluster.converge()
+    assert (await rotate(n1))["reaped"] == []
