@@ -9,6 +9,7 @@ Read in this order:
     writer       decides when to commit the queue, and gives each waiting caller the result
     stall        decides that a write hangs; disk_worker applies that to other files
     database     the connection and its transactions; schema has the tables and migrations
+    erase        removes deleted secrets from the files
     full_disk    opens the database when not even an empty file fits
     secret_file  the identity and the admin token; data_files restores lost files
     backlog      queues that a stopping node saves for its next start

@@ -9,11 +9,12 @@ Values = tuple[Any, ...]
 
 
 class Table:
-    """A table, with the two statements that write it."""
+    """A table, with the statements that read and write one row."""
 
     def __init__(self, name: str, key_column: str, value_count: int) -> None:
         self.name = name
         self.replace = f"INSERT OR REPLACE INTO {name} VALUES (?{', ?' * value_count})"
+        self.select = f"SELECT * FROM {name} WHERE {key_column} = ?"
         self.delete = f"DELETE FROM {name} WHERE {key_column} = ?"
 
     def __repr__(self) -> str:
@@ -35,3 +36,9 @@ CHECKS: Final = Table("checks", "id", 2)
 CHECK_STATES: Final = Table("check_states", "check_id", 3)
 MAINTENANCE: Final = Table("maintenance", "service_id", 2)
 EXTERNAL_ENTRIES: Final = Table("external_entries", "key", 1)
+
+
+def holds_secret(row: Row) -> bool:
+    """Return whether a row can hold a secret: cluster keys, a join token, or a check with its URL and headers."""
+    table, key = row
+    return table in (KEYRING, CHECKS) or (table is META and str(key).startswith("join_token:"))

@@ -153,6 +153,9 @@ def open_exclusively(path: Path) -> ExclusiveConnection:
     connection.path = path.absolute()
     connection.opener_pid = os.getpid()
     connection.reader_lock = ReaderLock(path)
+    # Rows hold secrets, and both defaults depend on how SQLite was built. See `node.storage.erase`.
+    connection.execute("PRAGMA secure_delete = ON").fetchall()
+    connection.execute("PRAGMA temp_store = MEMORY")
     return connection
 
 
@@ -228,7 +231,6 @@ def shrink(connection: sqlite3.Connection) -> None:
         unused = _pragma(connection, "freelist_count")
         used = _pragma(connection, "page_count") - unused
         if unused > used and unused * _pragma(connection, "page_size") >= UNUSED_SIZE_MIN:
-            connection.execute("PRAGMA temp_store = MEMORY")  # the copy has the keys, so it must not go to /tmp
             connection.execute("VACUUM")
 
 

@@ -27,7 +27,7 @@ from typing import IO, NamedTuple
 from shoal.node.process.regular_file import open_file, read_start
 from shoal.node.storage.error import StoreError, store_errors
 from shoal.node.storage.file import has_unnamed_files
-from shoal.node.storage.schema import LOG_SUFFIX
+from shoal.node.storage.schema import LOG_SUFFIX, check_integrity
 
 ATTEMPTS_MAX = 50
 """The WAL is reset after about 4 MB of commits, so even beside a very busy agent few attempts fail."""
@@ -45,6 +45,7 @@ _MODE_OFFSET = 18
 """Where the main file's header has the journal mode."""
 _WAL_MODE = b"\x02\x02"
 _ROLLBACK_MODE = b"\x01\x01"
+_SOURCE_SCHEMA = "SELECT type, name, sql FROM source.sqlite_master WHERE name NOT GLOB 'sqlite_*' ORDER BY rowid"
 
 Checksum = tuple[int, int]
 
@@ -74,26 +75,53 @@ def load_snapshot(path: Path) -> sqlite3.Connection:
 
 @contextmanager
 def open_snapshot(path: Path, directory: Path | None = None) -> Iterator[tuple[IO[bytes], sqlite3.Connection]]:
-    """Copy a database to a temporary file in `directory`, and yield that file and a read-only connection to it.
+    """Copy a database's rows to a temporary file in `directory`, and yield that file and a connection to it.
 
-    The copy contains keys. On Linux's local file systems it loses its name before it is written, so not even kill -9
-    leaves it behind. Elsewhere it keeps the name until the block ends, because Apple's SQLite fails on a file that was
-    unlinked, and so do shared folders such as those of WSL and 9p.
+    The pages go to a first file, and are checked there. Only the rows go on to the second, so it has nothing that was
+    deleted. `VACUUM` would do the same, but in memory or in /tmp.
+
+    The files contain keys. On Linux's local file systems they lose their names before they are written, so not even
+    kill -9 leaves them behind. Elsewhere they keep the names until the block ends, because Apple's SQLite fails on a
+    file that was unlinked, and so do shared folders such as those of WSL and 9p.
 
     Raises:
-        StoreError: the database cannot be read.
-        OSError: the copy cannot be written.
+        StoreError: the database cannot be read, or is damaged.
+        OSError, sqlite3.Error: the copy cannot be written.
     """
     with ExitStack() as stack:
-        named = stack.enter_context(NamedTemporaryFile(dir=directory, prefix=".shoal-"))
-        file = stack.enter_context(os.fdopen(os.dup(named.fileno()), "r+b"))
-        uri = f"{Path(named.name).as_uri()}?mode=ro&nolock=1"  # network shares may not have locks
-        connection = stack.enter_context(closing(sqlite3.connect(uri, uri=True)))
-        if has_unnamed_files(Path(named.name).parent):
-            named.close()
-        _copy_database(path, file)
-        file.flush()
-        yield file, connection
+        named = [stack.enter_context(NamedTemporaryFile(dir=directory, prefix=".shoal-")) for _ in range(2)]
+        pages, rows = (stack.enter_context(os.fdopen(os.dup(one.fileno()), "r+b")) for one in named)
+        # Network shares may not have locks.
+        pages_uri, rows_uri = (f"{Path(one.name).as_uri()}?nolock=1" for one in named)
+        connection = stack.enter_context(closing(sqlite3.connect(rows_uri, uri=True, isolation_level=None)))
+        connection.executescript("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA temp_store = MEMORY")
+        connection.execute("ATTACH ? AS source", (f"{pages_uri}&mode=ro",))
+        if has_unnamed_files(Path(named[0].name).parent):
+            for one in named:
+                one.close()
+        _copy_database(path, pages)
+        pages.flush()
+        with store_errors(path, "read"):
+            schema = connection.execute(_SOURCE_SCHEMA).fetchall()
+            check_integrity(connection, path)
+        _copy_rows(connection, schema)
+        connection.execute("DETACH source")
+        pages.truncate(0)
+        yield rows, connection
+
+
+def _copy_rows(connection: sqlite3.Connection, schema: list[tuple[str, str, str]]) -> None:
+    """Fill an empty database from the attached one, given the type, name and statement of each of its objects."""
+    connection.execute("BEGIN")
+    for kind, name, statement in schema:
+        connection.execute(statement)
+        if kind == "table":
+            quoted = '"' + name.replace('"', '""') + '"'
+            connection.execute(f"INSERT INTO main.{quoted} SELECT * FROM source.{quoted}")
+    for name in ("application_id", "user_version"):
+        (value,) = connection.execute(f"PRAGMA source.{name}").fetchone()
+        connection.execute(f"PRAGMA main.{name} = {value}")
+    connection.execute("COMMIT")
 
 
 def _copy_database(path: Path, copy: IO[bytes]) -> None:

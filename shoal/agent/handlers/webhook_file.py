@@ -12,11 +12,12 @@ from pathlib import Path
 
 from shoal.node.process.presence import exists
 from shoal.node.storage.database import FileNumber, read_file_number
+from shoal.node.storage.erase import mark_rewritten, rewrite_once
 from shoal.node.storage.error import store_errors
 from shoal.node.storage.file import sync_path
 from shoal.node.storage.schema import LOG_SUFFIX, ExclusiveConnection, disconnect, open_exclusively, remove_database
 
-_CREATE = "CREATE TABLE IF NOT EXISTS entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
+_CREATE = "CREATE TABLE entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
 _PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
 
 
@@ -85,7 +86,14 @@ class QueueFile:
             undo.callback(disconnect, connection)
             connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
             connection.execute("PRAGMA journal_mode = WAL").fetchall()
-            connection.execute(_CREATE)
+            connection.execute("PRAGMA synchronous = FULL")  # the default depends on how SQLite was built
+            if connection.execute("SELECT * FROM sqlite_master").fetchall():
+                rewrite_once(connection, self._path)
+            else:
+                with connection:
+                    connection.execute("BEGIN")
+                    connection.execute(_CREATE)
+                    mark_rewritten(connection)
             undo.pop_all()
         return connection
 

@@ -124,7 +124,7 @@ def test_copy_has_a_name_only_while_apples_sqlite_needs_one(tmp_path, path, writ
         monkeypatch.delattr(os, "O_TMPFILE", raising=False)  # as on macOS
     (tmp_path / "copies").mkdir()
     with snapshot.open_snapshot(path, tmp_path / "copies"):
-        assert len(list((tmp_path / "copies").iterdir())) == name_count
+        assert len(list((tmp_path / "copies").iterdir())) == 2 * name_count  # the pages, and the rows
     assert not list((tmp_path / "copies").iterdir())
 
 
