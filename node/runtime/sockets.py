@@ -166,6 +166,11 @@ def describe_bind_error(error: OSError, address: Address, what: str) -> str:
     return f"{what} cannot listen on {address}: {reason}"
 
 
+TLS_VERSION_MIN = ssl.TLSVersion.TLSv1_2
+SERVER_CIPHERS = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!aNULL:!SHA1:!AESCCM"
+"""What a listener accepts in TLS 1.2. All have forward secrecy, so a stolen key does not reveal recorded tokens."""
+
+
 def tls_context(*, is_server: bool = False, authorities: str | None = None) -> ssl.SSLContext:
     """Return Python's default context, without its strict X.509 checks.
 
@@ -175,4 +180,9 @@ def tls_context(*, is_server: bool = False, authorities: str | None = None) -> s
     purpose = ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH
     context = ssl.create_default_context(purpose, cadata=authorities)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    # A Python that was built to follow the system's OpenSSL settings, as Debian's is, sets none of these.
+    context.minimum_version = TLS_VERSION_MIN
+    if is_server:
+        context.set_ciphers(SERVER_CIPHERS)
+        context.options |= ssl.OP_NO_RENEGOTIATION
     return context
