@@ -24,6 +24,7 @@ from shoal.node.config.flags import UnlistedSettingsCommand, config_flags
 from shoal.node.config.inherited import SHARED, inherit_settings
 from shoal.node.config.load import Loaded, Source, load
 from shoal.node.config.schema import show_value
+from shoal.node.process.presence import is_candidate, is_missing
 from shoal.node.process.shell import escape_message
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
@@ -154,12 +155,21 @@ def _find_data_dir(loaded: Loaded) -> Path:
 
     configured = loaded.config.data_dir
     for directory in candidate_directories(configured if "data_dir" in loaded.config.given else None):
-        if any(os.access(directory / name, os.F_OK) for name in (DATABASE_NAME, KEY_FILE_NAME)):
+        if any(is_candidate(directory / name) for name in (DATABASE_NAME, KEY_FILE_NAME)):
             return directory
         if (os.path.isdir(directory) or os.path.islink(directory)) and not os.access(directory, os.X_OK):  # noqa: PTH112, PTH114
             warning = f"cannot read {directory}, so any settings from a join token are missing: run this as root"
             print_text(f"shoal: warning: {escape_message(warning)}", err=True)
     return configured
+
+
+def _may_read(path: Path) -> bool:
+    """Return False for a file that is missing or another user's. Reading any other file reports what is wrong."""
+    try:
+        path.stat()
+    except OSError:
+        return is_candidate(path)
+    return os.access(path, os.R_OK)
 
 
 def _inherit(loaded: Loaded) -> Loaded:
@@ -179,9 +189,9 @@ def _inherit(loaded: Loaded) -> Loaded:
             with store:
                 # One statement, so that neither result is used if either read fails.
                 inheritance, has_database = store.load_inheritance(), store.load_keyring() is not None
-        elif not os.path.lexists(directory):
+        elif is_missing(directory):
             read_join_token(loaded.config)
-    if not has_database and os.access(directory / INHERITANCE_FILE_NAME, os.R_OK):
+    if not has_database and _may_read(directory / INHERITANCE_FILE_NAME):
         _, inheritance = read_inheritance_file(directory) or (None, None)
     if inheritance is None:
         return loaded

@@ -1,15 +1,18 @@
 """What the user still has to do once the files are written, and what to be aware of."""
 
-import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+from stat import S_ISREG
 from typing import Final
 
 from shoal.monitoring import files
 from shoal.monitoring.directory import Outcome
 from shoal.monitoring.survey import Survey, Tls
+from shoal.node.process.presence import find_status, is_missing
 from shoal.node.process.shell import quote_path
+from shoal.node.storage.error import describe_os_error
 from shoal.node.storage.file import draft_of
+from shoal.protocol.error import InvalidRequest
 
 NAMES_MAX: Final = 8
 """Members that one message names."""
@@ -20,7 +23,7 @@ def list_steps(survey: Survey, directory: Path, outcomes: Mapping[str, Outcome],
     """Yield the remaining steps in order. `connection` holds the options with which a command reaches the agent."""
     edited = [name for name, outcome in outcomes.items() if outcome in (Outcome.KEPT, Outcome.CONFLICT)]
     for name in edited:
-        if draft_of(directory / name).exists():
+        if not is_missing(draft_of(directory / name)):
             yield f"Merge {name}.new into your {name}, and delete it."
     if survey.has_acl and not _is_provided(directory / files.TOKEN):
         yield _token_step(survey, directory, connection)
@@ -89,7 +92,13 @@ def _tls_steps(tls: Tls, directory: Path) -> Iterator[str]:
 
 def _is_provided(path: Path) -> bool:
     """A failed command whose output was redirected leaves an empty file."""
-    return os.path.isfile(path) and path.stat().st_size > 0  # noqa: PTH113
+    try:
+        status = find_status(path)
+    except PermissionError:  # a link into a directory that only Prometheus may enter
+        return True
+    except OSError as error:
+        raise InvalidRequest(describe_os_error(error, path, "read")) from None
+    return status is not None and S_ISREG(status.st_mode) and status.st_size > 0
 
 
 def _join_names(names: Sequence[str]) -> str:
