@@ -11,7 +11,6 @@ import pytest
 import trio
 
 import shoal
-from shoal.agent.tls import certificate_expiry
 from shoal.api.http.quart_app import Rule
 from shoal.api.http.responses import Response
 from shoal.api.http.server.transport import Disconnected, TlsTransport
@@ -68,16 +67,6 @@ def test_nodes_join_without_the_internals_of_trio(tmp_path, monkeypatch):
                 return len(b.members())
 
     assert trio.run(join) == 2
-
-
-@pytest.mark.parametrize("has_decoder", [True, False])
-def test_certificate_expiry_is_unknown_without_the_internals_of_ssl(tmp_path, monkeypatch, has_decoder):
-
-    certificate, key = make_certificate(tmp_path)
-    if not has_decoder:
-        monkeypatch.delattr(ssl._ssl, "_test_decode_cert")
-    config = shoal.Config.local(http_tls_cert=certificate, http_tls_key=key)
-    assert (certificate_expiry(config) is not None) == has_decoder
 
 
 @pytest.mark.parametrize("has_buffer", [True, False])

@@ -9,6 +9,10 @@ certificate is the proof that `listener_check` looks for.
 
 While the host has no valid certificate from the CA, it has a self-signed one. The listeners serve that to loopback
 clients only, so local commands keep working and nothing falls back to cleartext.
+
+A certificate that looks expired may be valid, because this host's clock may be wrong. Its replacement may be useless,
+because the signer's clock may be just as wrong. A replaced certificate is therefore kept as a spare, and is served
+again if the clock returns to its period and leaves that of the current one. That needs no signer.
 """
 
 import logging
@@ -32,8 +36,10 @@ from shoal.node.storage.file import replace_file
 from shoal.node.storage.file_access import explain_exposure, explain_owner
 from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
 from shoal.node.tls.authority import NO_SIGNER, OUT_OF_CONTACT
+from shoal.node.tls.host_file import decode_host_file, encode_host_file
 from shoal.node.tls.request import LISTENERS_MAX, QUERY_NAME, decode_response, encode_request, is_certifiable
 from shoal.node.tls.signer import Signer, is_signer, owns_dns_name, subject_of
+from shoal.node.tls.validity import LEAF, Validity
 from shoal.node.tls.x509 import LOOPBACK_HOSTS, HostCertificate, HostKey, may_sign, read_authority, signable_names
 from shoal.node.transport.driver import Driver
 from shoal.protocol.address import Address
@@ -58,7 +64,16 @@ GRACE_S: Final = 15.0
 """How long a new or moved host may wait for its certificate before that is a problem."""
 SIGNERS_TRIED_MAX: Final = 4
 """Signers that are asked, one after another, in one attempt."""
+CLOCK_CHECK_INTERVAL_S: Final = 1.0
+"""How often a host that waits for a signer looks whether its clock has been corrected."""
+LATE_SHARE: Final = 1 / 15
+"""A failing renewal is reported after this part of the time from its due date to the expiry, which is one day."""
+SPARES_MAX: Final = 8
+"""Each step of a wrong clock can add one. The oldest is dropped."""
 FILE_SIZE_MAX: Final = 64 << 10
+
+type _Stored = tuple[HostCertificate, list[HostCertificate]]
+"""The current certificate, and the spares with the most recently used one first."""
 
 _log = logging.getLogger("shoal.tls")
 
@@ -109,7 +124,11 @@ class Renewal:
         self._messaging = messaging
         self._rng = new_rng()
         self._has_new_signer = trio.Event()
-        self._use(self._load() or self._store(self._first_certificate()))
+        stored = self._load()
+        self._use(*(stored or self._store(self._first_certificate(), [])))
+        if spare := self._find_spare():
+            with suppress(InvalidRequest):  # `run` tries again
+                self._use(*self._store(spare, self._spares_beside(spare)))
         events.subscribe(self._on_member_event, ChangeKind.JOIN, ChangeKind.RESTART, ChangeKind.UPDATE)
 
     def cover(self, listeners: Iterable[Address], offered_host: str) -> None:
@@ -173,9 +192,10 @@ class Renewal:
         return any(map(is_signer, self._engine.membership.roster))
 
     @property
-    def authority_period(self) -> tuple[float, float]:
-        """When the CA's own validity begins and ends."""
-        return self._authority.not_valid_before_utc.timestamp(), self._authority.not_valid_after_utc.timestamp()
+    def authority_validity(self) -> Validity:
+        """The CA's own validity."""
+        valid_from = self._authority.not_valid_before_utc.timestamp()
+        return Validity.of("the cluster's CA", valid_from, self._authority.not_valid_after_utc.timestamp())
 
     def unsignable(self, domains: Iterable[str]) -> list[str]:
         """Return the DNS domains that are outside the CA's constraints."""
@@ -191,25 +211,31 @@ class Renewal:
         return {name for name in names if not certificate.has_name(name)}
 
     @property
-    def expires_at(self) -> float:
-        """When the certificate expires. For a host without one, a time in the past."""
-        return self.current.expires_at if self._is_from_ca else self._changed_at
+    def validity(self) -> Validity:
+        """When clients accept the certificate. For a host without one, a period in the past."""
+        if not self._is_from_ca:
+            ended_at = min(self._changed_at, wall_time())  # the clock may have been set back
+            return Validity.of(LEAF, ended_at, ended_at)
+        current = self.current
+        notice_s = (current.expires_at - current.renews_at) * (1 - LATE_SHARE)
+        return Validity.of(LEAF, current.valid_from, current.expires_at, notice_s).intersect(self.authority_validity)
 
-    def _use(self, certificate: HostCertificate) -> None:
+    def _use(self, certificate: HostCertificate, spares: list[HostCertificate]) -> None:
         self.current = certificate
+        self._spares = spares
         self._is_from_ca = certificate.is_issued_by(self._authority)
         self._changed_at = wall_time()
 
     # --- storage --------------------------------------------------------------------------------
 
-    def _load(self) -> HostCertificate | None:
-        """Return the stored certificate. One that is missing, damaged or exposed to other users is replaced."""
+    def _load(self) -> _Stored | None:
+        """Return the stored certificates. A file that is missing, damaged or exposed to other users is replaced."""
         try:
             status = self.path.stat()
             if explain_exposure(self.path, status) or explain_owner(self.path, status):
                 _log.warning("other users could access the key in %s, so it is replaced", self.path)
                 return None
-            return HostCertificate(read_start(self.path, FILE_SIZE_MAX).decode())
+            return decode_host_file(read_start(self.path, FILE_SIZE_MAX))
         except OSError, ValueError:
             return None
 
@@ -220,22 +246,45 @@ class Renewal:
                 return key.combine(self._signer.issue_own(key.public))
         return key.sign_itself()
 
-    def _store(self, certificate: HostCertificate) -> HostCertificate:
+    def _store(self, certificate: HostCertificate, spares: list[HostCertificate]) -> _Stored:
         try:
-            replace_file(self.path, certificate.with_key.encode(), sync=True)
+            replace_file(self.path, encode_host_file(certificate, spares), sync=True)
         except OSError as error:
             raise InvalidRequest(describe_os_error(error, self.path, "written")) from None
-        return certificate
+        return certificate, spares
 
     async def _install(self, certificate: HostCertificate) -> None:
-        self._use(await run_in_thread(self._store, certificate))
+        self._use(*await run_in_thread(self._store, certificate, self._spares_beside(certificate)))
         self.on_change()
+
+    # --- spares ---------------------------------------------------------------------------------
+
+    def _spares_beside(self, successor: HostCertificate) -> list[HostCertificate]:
+        """Return the certificates that are worth keeping when `successor` becomes the current one."""
+        spares = [one for one in (self.current, *self._spares) if one.is_issued_by(self._authority)]
+        if successor.is_issued_by(self._authority):
+            spares = [one for one in spares if not successor.outlasts(one)]
+        return spares[:SPARES_MAX]
+
+    def _find_spare(self) -> HostCertificate | None:
+        """Return a spare that clients accept now, unless they accept the current certificate."""
+        if self.is_trusted:
+            return None
+        now = wall_time()
+        return next((one for one in self._spares if one.is_valid_at(now) and one.is_issued_by(self._authority)), None)
+
+    async def _restore_spare(self) -> None:
+        if spare := self._find_spare():
+            with suppress(InvalidRequest):  # the disk is full; the next check tries again
+                await self._install(spare)
+                _log.info("an earlier TLS certificate is valid at the present time, so it is served again")
 
     # --- renewing -------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Renew the certificate whenever it is due, until canceled."""
         while True:
+            await self._restore_spare()
             if self.is_due:
                 await self._renew_until_done()
             if not self._lacks_free_name:
@@ -255,9 +304,7 @@ class Renewal:
                 await self._renew()
             except InvalidRequest as error:
                 self._record_failure(str(error))
-                await self._replace_if_expired()
-                with trio.move_on_after(retry_s * self._rng.uniform(0.5, 1.0)):
-                    await self._has_new_signer.wait()
+                await self._wait_to_retry(retry_s * self._rng.uniform(0.5, 1.0))
                 has_asked_nobody = self.failure in (NO_SIGNER, OUT_OF_CONTACT)
                 retry_s = min(2 * retry_s, NO_SIGNER_RETRY_S_MAX if has_asked_nobody else RETRY_S_MAX)
         self.failure = ""
@@ -271,9 +318,21 @@ class Renewal:
             _log.warning("waiting for a TLS certificate: %s", reason)
             self._logged_failure = reason
 
-    async def _replace_if_expired(self) -> None:
-        """Replace an expired certificate with a self-signed one, because local commands check the dates too."""
-        if wall_time() >= self.current.expires_at:
+    async def _wait_to_retry(self, delay_s: float) -> None:
+        """Wait for the delay, for a new signer, or until a corrected clock has made the renewal unnecessary."""
+        retry_at = trio.current_time() + delay_s
+        while True:
+            await self._restore_spare()
+            await self._replace_if_invalid()
+            # The deadline must not cancel a write, or the file and `current` would differ.
+            with trio.move_on_at(min(retry_at, trio.current_time() + CLOCK_CHECK_INTERVAL_S)):
+                await self._has_new_signer.wait()
+            if self._has_new_signer.is_set() or trio.current_time() >= retry_at or not self.is_due:
+                return
+
+    async def _replace_if_invalid(self) -> None:
+        """Serve a self-signed certificate outside the current one's period, because local commands check dates too."""
+        if not self.current.is_valid_at(wall_time()):
             with suppress(InvalidRequest):  # the disk is full; the next attempt tries again
                 await self._install(HostKey().sign_itself())
 

@@ -26,6 +26,8 @@ BACKDATE_S: Final = DAY_S
 """A host's certificate is valid from this long before it is issued, which covers a clock set to the wrong time zone."""
 AUTHORITY_VALID_FROM: Final = 946_684_800.0
 """The start of the year 2000. A CA is never renewed, so its validity must not depend on the clock of a new machine."""
+AUTHORITY_AGES_FROM: Final = 1_767_225_600.0
+"""The start of 2026. An earlier clock is wrong, as on a device that boots in 1970, and must not shorten a CA's life."""
 LOCALHOST: Final = "localhost"
 LOOPBACK_HOSTS: Final = ("127.0.0.1", "::1")
 SUBJECT_LENGTH_MAX: Final = 64
@@ -37,7 +39,7 @@ _DNS_NAME: Final = re.compile(r"(?:(?!-)[a-z0-9-]{1,63}(?<!-)(?:\.|\Z))+")
 _NEVER: Final = 253_402_300_799.0
 """The end of the year 9999, which RFC 5280 defines as no expiry."""
 _PEM: Final = serialization.Encoding.PEM
-_PARSE_ERRORS: Final = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension)
+PARSE_ERRORS: Final = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension)
 """What `cryptography` raises for malformed input."""
 
 _SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
@@ -89,6 +91,7 @@ class HostCertificate:
     Attributes:
         with_key: Both as PEM, which is how they are stored.
         pem: The certificate alone.
+        valid_from: The start of its validity.
         expires_at: The end of its validity.
         renews_at: The middle of its life.
     """
@@ -100,15 +103,19 @@ class HostCertificate:
             raise InvalidRequest("the certificate is for another key")
         self.with_key = with_key
         self.pem = _encode_certificate(self._certificate)
-        self._valid_from = self._certificate.not_valid_before_utc.timestamp()
+        self.valid_from = self._certificate.not_valid_before_utc.timestamp()
         self.expires_at = self._certificate.not_valid_after_utc.timestamp()
         # Signers of different versions backdate by different times, so count back from the expiry.
-        issued_at = max(self._valid_from, self.expires_at - HOST_LIFE_S)
-        self.renews_at = (issued_at + self.expires_at) / 2
+        self._issued_at = max(self.valid_from, self.expires_at - HOST_LIFE_S)
+        self.renews_at = (self._issued_at + self.expires_at) / 2
 
     def is_valid_at(self, now: float) -> bool:
         """Return whether a time is within the certificate's validity period."""
-        return self._valid_from <= now < self.expires_at
+        return self.valid_from <= now < self.expires_at
+
+    def outlasts(self, other: HostCertificate) -> bool:
+        """Return whether this certificate is valid from the other's issue until its expiry."""
+        return self.valid_from <= other._issued_at and other.expires_at <= self.expires_at
 
     def is_issued_by(self, authority: x509.Certificate) -> bool:
         """Return whether a CA signed the certificate."""
@@ -143,7 +150,7 @@ class Issuer:
             certificate = x509.load_der_x509_certificate(der)
             is_current = now < certificate.not_valid_after_utc.timestamp()
             return is_current and _is_issued_by(certificate, self._certificate) and _is_for(certificate, subject)
-        except _PARSE_ERRORS:
+        except PARSE_ERRORS:
             return False
 
     def issue(
@@ -166,7 +173,7 @@ class Issuer:
         return _encode_certificate(builder.sign(self._key, hashes.SHA256()))
 
     def _key_identifier(self) -> x509.AuthorityKeyIdentifier:
-        declared = _find_extension(self._certificate, x509.SubjectKeyIdentifier)
+        declared = find_extension(self._certificate, x509.SubjectKeyIdentifier)
         if declared is None:
             return x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(declared)
@@ -174,7 +181,7 @@ class Issuer:
 
 def may_sign(authority: x509.Certificate, name: str) -> bool:
     """Return whether a CA's constraints permit a DNS name."""
-    constraints = _find_extension(authority, x509.NameConstraints)
+    constraints = find_extension(authority, x509.NameConstraints)
     if constraints is None:
         return True
     permitted = [one.value for one in constraints.permitted_subtrees or () if isinstance(one, x509.DNSName)]
@@ -197,8 +204,9 @@ def create_authority(domains: Iterable[str], now: float) -> tuple[str, str]:
     fingerprint = x509.SubjectKeyIdentifier.from_public_key(key.public_key()).digest[:4].hex()
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Shoal CA {fingerprint}")])
     permitted = [x509.DNSName(domain) for domain in (*domains, LOCALHOST)]
+    expires_at = max(now, AUTHORITY_AGES_FROM) + AUTHORITY_LIFE_S
     builder = (
-        _begin(name, key.public_key(), min(now, AUTHORITY_VALID_FROM), now + AUTHORITY_LIFE_S)
+        _begin(name, key.public_key(), min(now, AUTHORITY_VALID_FROM), expires_at)
         .issuer_name(name)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
@@ -210,7 +218,7 @@ def create_authority(domains: Iterable[str], now: float) -> tuple[str, str]:
 def read_authority(pem: str) -> x509.Certificate:
     """Parse a CA's certificate. Raises `InvalidRequest` if it is malformed or not a CA's."""
     certificate = _read_certificate(pem)
-    constraints = _find_extension(certificate, x509.BasicConstraints)
+    constraints = find_extension(certificate, x509.BasicConstraints)
     if constraints is None or not constraints.ca:
         raise InvalidRequest("the certificate is not a CA's: use the ca.pem from `shoal init --tls`")
     return certificate
@@ -222,7 +230,7 @@ def read_authority(pem: str) -> x509.Certificate:
 def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
-    except (InvalidSignature, *_PARSE_ERRORS):
+    except (InvalidSignature, *PARSE_ERRORS):
         return False
     return True
 
@@ -233,7 +241,7 @@ def _is_for(certificate: x509.Certificate, subject: Subject) -> bool:
 
 
 def _lists(certificate: x509.Certificate, name: x509.GeneralName) -> bool:
-    names = _find_extension(certificate, x509.SubjectAlternativeName)
+    names = find_extension(certificate, x509.SubjectAlternativeName)
     return names is not None and name in names
 
 
@@ -315,7 +323,7 @@ def _read_certificate(pem: str) -> x509.Certificate:
         certificate = x509.load_pem_x509_certificate(pem.encode())
         # These are parsed on first use, which must not fail later.
         _ = certificate.extensions, certificate.subject, certificate.public_key()
-    except _PARSE_ERRORS:
+    except PARSE_ERRORS:
         raise InvalidRequest("the certificate is malformed") from None
     return certificate
 
@@ -323,7 +331,7 @@ def _read_certificate(pem: str) -> x509.Certificate:
 def _read_key(pem: str) -> _SigningKey:
     try:
         key = serialization.load_pem_private_key(pem.encode(), password=None)
-    except _PARSE_ERRORS:
+    except PARSE_ERRORS:
         raise InvalidRequest("the private key is malformed") from None
     if not isinstance(key, _SigningKey):
         raise InvalidRequest("the private key must be an ECDSA or RSA key")
@@ -333,16 +341,17 @@ def _read_key(pem: str) -> _SigningKey:
 def _read_host_key(der: bytes) -> ec.EllipticCurvePublicKey:
     try:
         key = serialization.load_der_public_key(der)
-    except _PARSE_ERRORS:
+    except PARSE_ERRORS:
         raise InvalidRequest("the public key is malformed") from None
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
         raise InvalidRequest("the public key must be a P-256 key")
     return key
 
 
-def _find_extension[Extension: x509.ExtensionType](
+def find_extension[Extension: x509.ExtensionType](
     certificate: x509.Certificate, kind: type[Extension]
 ) -> Extension | None:
+    """Return a certificate's extension of one kind, if it has it."""
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

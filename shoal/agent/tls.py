@@ -3,6 +3,7 @@
 import logging
 import ssl
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,8 +15,9 @@ from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError, reported_at
 from shoal.node.runtime.scheduler import cancel_when
 from shoal.node.storage.credential import locate_secret
-from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, first_certificate, read_certificates, read_own_key
+from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, first_certificate, read_certificates, read_own_key
 from shoal.node.tls.authority import read_ca_certificate
+from shoal.node.tls.validity import Validity
 from shoal.protocol.address import Address
 
 if TYPE_CHECKING:
@@ -38,19 +40,19 @@ class ConfiguredTls:
         self._on_certificate = on_certificate
         context = open_tls(config)
         self.slot = None if context is None else TlsSlot(context, config.loopback_plaintext)
-        facade.certificate_expires_at = certificate_expiry(config)
+        facade.certificate_periods = certificate_periods(config)
         on_certificate(leaf_certificate(config))
 
     def prepare(self, fresh: Config) -> Callable[[], None]:
         """Load a reloaded configuration's files or raise `ConfigError`, and return a function that switches to them."""
         context = reopen_tls(fresh)
         certificate = leaf_certificate(fresh)
-        expires_at = certificate_expiry(fresh)
+        periods = certificate_periods(fresh)
 
         def apply() -> None:
             if self.slot is not None and context is not None:
                 self.slot.context = context
-                self._facade.certificate_expires_at = expires_at
+                self._facade.certificate_periods = periods
                 self._on_certificate(certificate)
 
         return apply
@@ -167,11 +169,28 @@ def leaf_certificate(config: Config) -> str | None:
         return first_certificate(read_certificates(config.http_tls_cert)) or None
 
 
-def certificate_expiry(config: Config) -> float | None:
-    """Return the certificate's expiry in Unix seconds, or None if TLS is off or this Python cannot decode it."""
+def certificate_periods(config: Config) -> list[Validity]:
+    """Return the periods in which clients accept the configured chain. Empty if TLS is off.
+
+    Raises:
+        ConfigError: the file cannot be used.
+    """
     if config.http_tls_cert is None:
-        return None
-    decode = getattr(ssl, "_ssl", None) and getattr(ssl._ssl, "_test_decode_cert", None)  # type: ignore[attr-defined]
-    if decode is None:  # the ssl module has no public API for decoding a file
-        return None
-    return float(ssl.cert_time_to_seconds(decode(str(config.http_tls_cert))["notAfter"]))
+        return []
+    from shoal.node.tls.chain import chain_periods
+
+    with reported_at("http_tls_cert"):
+        periods = chain_periods(read_certificates(config.http_tls_cert), _known_authorities(config))
+    if not periods:
+        _log.warning("the certificate in %s is malformed, so its expiry is not monitored", config.http_tls_cert)
+    return periods
+
+
+def _known_authorities(config: Config) -> str:
+    """Return the system's CAs and the configured ones, as PEM."""
+    bundles = [config.inherited_ca or ""]
+    for file in (ssl.get_default_verify_paths().cafile, config.http_tls_ca, config.http_tls_client_ca):
+        if file is not None:
+            with suppress(BadPem):  # the listeners don't need the system's file, and `open_tls` checks the others
+                bundles.append(read_certificates(Path(file), BUNDLE_SIZE_MAX))
+    return "\n".join(bundles)

@@ -80,6 +80,25 @@ class Site:
             machine.host.clock_offset_s = self.offset_s
         await trio.sleep(80)
 
+    def metric(self, machine, name):
+        with running_on(machine.host):
+            [metric] = (one for one in machine.node.facade.metrics() if one.name == f"shoal_certificate_{name}_seconds")
+        return metric.samples[0].value
+
+    def is_alerting(self, machine):
+        return self.metric(machine, "expires") <= self.metric(machine, "notice")
+
+    def serves(self, machine):
+        """Return whether the host serves other hosts, with a certificate that they accept."""
+        with running_on(machine.host):
+            is_open = machine.node.facade.renewal.is_trusted
+        return is_open and self.verifies(machine)
+
+    def serves_locally(self, machine):
+        """Return whether local commands, which share the host's clock, accept the dates of its certificate."""
+        leaf = self.leaf(machine)
+        return leaf.not_valid_before_utc.timestamp() <= machine.host.wall_time() < leaf.not_valid_after_utc.timestamp()
+
     def leaf(self, machine):
         return x509.load_pem_x509_certificate((machine.data_dir / "https.pem").read_bytes())
 
@@ -132,6 +151,7 @@ def test_renewals_a_dead_signer_and_an_expulsion(tmp_path):
             await site.pass_days(8)
             assert all(map(site.verifies, site.cluster.running))
             assert (await n3.status())["findings"] == []
+            assert not site.is_alerting(n3)
             serials.add(site.leaf(n3).serial_number)
         assert len(serials) == 4  # the first, and three renewals
 
@@ -154,8 +174,10 @@ def test_without_a_signer_status_warns_early_and_a_copy_of_the_key_repairs_it(tm
         await site.stop(n1, "lose")
         await site.pass_days(15.5)
         assert await site.findings(n2) == []
+        assert not site.is_alerting(n2)
 
         await site.pass_days(1)
+        assert site.is_alerting(n2)
         [finding] = await site.findings(n2)
         assert (finding["severity"], finding["members"]) == ("warning", ["n2", "n3"])
         assert "ca.key" in finding["advice"]
@@ -170,9 +192,8 @@ def test_without_a_signer_status_warns_early_and_a_copy_of_the_key_repairs_it(tm
         assert (finding["severity"], finding["members"]) == ("critical", ["n2", "n3", "n4"])
         for machine in (n2, n4):
             with running_on(machine.host):
-                [metric] = (one for one in machine.node.facade.metrics() if "certificate" in one.name)
                 assert not machine.node.facade.renewal.is_trusted
-            assert metric.samples[0].value <= 0
+            assert site.metric(machine, "expires") <= 0
             assert site.leaf(machine).not_valid_after_utc.timestamp() > wall_time() + site.offset_s  # for loopback
 
         site.give_key(n3)
@@ -373,6 +394,97 @@ def test_a_signer_with_a_wrong_clock_does_not_replace_a_valid_certificate(tmp_pa
     run(script, tmp_path, others=1)
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("wrong_days", [730, -20_000])
+def test_a_host_serves_again_once_its_clock_is_right(tmp_path, wrong_days, restarts):
+    async def script(site, n1, n2):
+        serial = site.leaf(n2).serial_number
+        await site.stop(n1, "lose")
+        await site.pass_days(wrong_days)
+        if restarts:
+            await site.restart(n2)
+        assert site.serves_locally(n2)
+
+        site.offset_s = n2.host.clock_offset_s = 0
+        assert site.metric(n2, "expires") <= 0  # for as long as it refuses other hosts
+        if restarts:
+            await site.restart(n2)
+        else:
+            await trio.sleep(3)
+        assert site.serves(n2)
+        assert site.leaf(n2).serial_number == serial
+        await trio.sleep(10)
+        assert await site.findings(n2) == []
+        assert not site.is_alerting(n2)
+
+    run(script, tmp_path, others=1)
+
+
+@pytest.mark.parametrize("steps_days", [[20], [-20], [730, 730, -5000]])
+def test_certificates_from_a_signer_with_the_same_wrong_clock_do_not_destroy_the_valid_one(tmp_path, steps_days):
+    async def script(site, n1, n2):
+        serials = [site.leaf(one).serial_number for one in (n1, n2)]
+        for days in steps_days:
+            await site.pass_days(days)
+            assert site.serves(n1)
+            assert site.serves(n2)
+        await site.stop(n2)
+        (n1.data_dir / "ca.key").unlink()
+        await site.restart(n1)
+
+        site.offset_s = n1.host.clock_offset_s = 0
+        await site.start(n2)
+        await site.cluster.until(lambda: site.serves(n1) and site.serves(n2), 11)
+        await site.pass_days(20)
+        assert [site.leaf(one).serial_number for one in (n1, n2)] == serials
+
+    run(script, tmp_path, others=1)
+
+
+def test_spare_certificates_are_limited_and_not_served(tmp_path):
+    async def script(site, n1):
+        sizes = []
+        for _ in range(12):
+            await site.pass_days(16)
+            sizes.append((n1.data_dir / "https.pem").read_text().count("-----BEGIN"))
+        assert sizes[-1] == sizes[-2]
+        assert len(x509.load_pem_x509_certificates((n1.data_dir / "https.pem").read_bytes())) == 1
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(n1.data_dir / "https.pem")
+
+    run(script, tmp_path, others=0)
+
+
+def test_a_damaged_spare_does_not_cost_the_current_certificate(tmp_path):
+    async def script(site, n1, n2):
+        await site.pass_days(16)
+        await site.stop(n1, "lose")
+        await site.stop(n2)
+        lines = (n2.data_dir / "https.pem").read_text().splitlines()
+        del lines[-4:-1]
+        (n2.data_dir / "https.pem").write_text("\n".join(lines))
+        await site.start(n2)
+        assert site.serves(n2)
+
+    run(script, tmp_path, others=1)
+
+
+def test_a_ca_from_a_device_that_booted_in_1970(tmp_path):
+    async def script(site):
+        site.offset_s = 30 - wall_time()
+        site.new_ca(ahead_s=site.offset_s)
+        n1 = await site.add(is_signer=True)
+        assert site.serves_locally(n1)
+
+        site.offset_s = n1.host.clock_offset_s = 0
+        await site.add()
+        await site.until_all_verify(15)
+        await site.pass_days(19 * 365)
+        assert all(map(site.serves, site.cluster.running))
+        assert (await n1.status())["findings"] == []
+
+    run(script, tmp_path, signers=0, others=0)
+
+
 @pytest.mark.parametrize("prune", [False, True])
 def test_the_last_signer_is_missed_once_it_is_forced_to_leave(tmp_path, monkeypatch, prune):
     async def script(site, n1, n2, n3):
@@ -418,8 +530,23 @@ def test_a_ca_outside_its_validity_is_reported(tmp_path, monkeypatch):
             await site.pass_days(days)
             assert site.verifies(n1) is is_valid
             assert bool(await site.findings(n1, "ca-not-valid")) is not is_valid
+            assert (site.metric(n1, "expires") > 0) is is_valid
 
     run(script, tmp_path, signers=0, others=0)
+
+
+def test_a_ca_is_reported_before_it_expires(tmp_path):
+    async def script(site, n1):
+        for days, is_reported in ((20 * 365.25 - 16, False), (3, True)):
+            await site.pass_days(days)
+            assert site.serves(n1)
+            assert site.is_alerting(n1) is is_reported
+            findings = (await n1.status())["findings"]
+            assert [(one["kind"], one["severity"]) for one in findings] == [
+                ("certificate-expiring", "warning")
+            ] * is_reported
+
+    run(script, tmp_path, others=0)
 
 
 def test_a_signers_own_domain_does_not_cost_hosts_their_names(tmp_path, monkeypatch):

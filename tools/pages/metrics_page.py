@@ -16,6 +16,7 @@ from shoal.node.cluster.license import ClusterLicense
 from shoal.node.config.config import Config
 from shoal.node.startup import bring_up
 from shoal.node.storage.store import Store
+from shoal.node.tls.validity import LEAF, Validity
 from tests.support import ROOT
 from tests.support.licenses import ISSUER, make_license
 from tests.support.work import finish
@@ -167,7 +168,7 @@ async def all_metrics(directory: Path) -> tuple[Metric, ...]:
             *measure(node),
             Facade(node).status.measure(),
             *map(_as_metric, catalog),
-            *measure_certificate(0.0),
+            *measure_certificate([Validity.of(LEAF, 0.0, 0.0)]),
             *handlers,
             *measure_dns(DnsStats()),
             *http_metrics(RequestCounter()),

@@ -15,7 +15,7 @@ from shoal.node.transport import driver
 from shoal.protocol.license.signing_key import format_public_key
 from shoal.protocol.status import Status
 from tests.api.http_client import fetch_app, make_app
-from tests.support.certificate import make_certificate
+from tests.support.chains import LEAF, certify, write_chain
 from tests.support.licenses import DAY_S, ISSUER, make_license
 from tests.support.polling import until
 
@@ -207,7 +207,7 @@ async def test_webhook_backlog(nodes, closed_address):
 
 
 async def test_expiring_certificate(nodes):
-    certificate, key = make_certificate(nodes.directory)
+    certificate, key = write_chain(nodes.directory, certify(LEAF, "ca", first_day=-80, last_day=10))
     await nodes.three(serve_http=True, http="127.0.0.1:0", http_tls_cert=certificate, http_tls_key=key)
     await nodes.expect("certificate-expiring")
 

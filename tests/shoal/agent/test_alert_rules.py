@@ -320,6 +320,30 @@ async def test_each_problem_raises_only_its_alert_which_outlasts_the_data(tmp_pa
 
 
 @pytest.mark.slow
+def test_certificate_alert_follows_the_notice_of_each_member(tmp_path):
+    """Each case has the hours left, the hours of notice, whether a renewal is failing, and the alert."""
+    cases = {
+        "fresh": (72, 18, False, None),
+        "short": (17, 18, False, "Expires"),
+        "invalid": (-1, 18, False, "Expires"),
+        "late": (300, 336, True, "Expires"),
+        "renumbered": (300, 100, True, "Invalid"),
+        "0.12.0 fresh": (400, None, False, None),
+        "0.12.0 late": (300, None, True, "Expires"),
+    }
+    inputs, raised = [], []
+    for cluster, (left_h, notice_h, is_failing, alert) in cases.items():
+        inputs += series("up", "1", cluster=cluster)
+        inputs += series("shoal_finding", str(int(is_failing)), cluster=cluster, kind="certificate-not-renewed")
+        for name, hours in (("expires", left_h), ("notice", notice_h)):
+            if hours is not None:
+                inputs += raw(f"shoal_certificate_{name}_seconds", f"{hours * 3600}+0x{MINUTES}", cluster=cluster)
+        if alert:
+            raised.append({"labels": f'{{alertname="ShoalCertificate{alert}",cluster="{cluster}"}}', "value": 1})
+    check_samples(tmp_path, inputs, "alertname, cluster", {10: raised})
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_alerts_minute_by_minute(tmp_path, scenario):
     inputs, timelines = SCENARIOS[scenario]
