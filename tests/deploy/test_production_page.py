@@ -5,12 +5,13 @@ import re
 import shutil
 import ssl
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
 from http.client import HTTPSConnection
 
 import pytest
 
 from shoal.simulations.processes.agent_process import ExpectationFailed
+from tests.deploy.capture import capture
 from tests.deploy.machine import why_no_machine
 from tests.deploy.manual import Manual
 from tests.deploy.monitor import (
@@ -21,7 +22,7 @@ from tests.deploy.monitor import (
     update_job,
     wait_for_targets,
 )
-from tests.deploy.site import Reader, running_site
+from tests.deploy.site import GATEWAY, Reader, running_site
 from tests.support import ROOT
 from tests.support.polling import wait_until
 
@@ -132,6 +133,35 @@ def test_the_page_sets_up_monitors_and_maintains_a_cluster(site, tmp_path_factor
 
     replace_the_signer(site, reader)
     assert set(re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)) <= set(reader.pasted)
+
+
+@pytest.mark.long
+@pytest.mark.end_to_end
+def test_no_token_crosses_the_network(site, tmp_path, tmp_path_factory):
+    if not all(map(shutil.which, ("dig", "tcpdump"))):
+        pytest.skip("dig or tcpdump is not installed")
+    reader, hosts = Reader(site), {1: "n1", 2: "n2", 3: "n3"}
+    for address, name in (("10.0.0.2", "n2"), ("10.0.0.3", "n3")):
+        site.boot(address, name)
+    boot_monitor(site, tmp_path_factory.mktemp("prometheus"))
+
+    with ExitStack() as stack:
+        with site.network.inside():
+            traffic = stack.enter_context(capture([], tmp_path / "guide.pcap"))
+        for heading in ("Create the cluster", "Start the hosts", "Create an operator token", "Register a service"):
+            reader.paste(*blocks(heading))
+        start_scraping(reader)
+        wait_for_targets(site, hosts)
+
+        # An operator may leave out the scheme, and forget the CA.
+        assert "n2" in reader.shell("shoal members --http 10.0.0.3:4646")
+        assert "CA" in reader.shell("unset SHOAL_CA_FILE; ! shoal members --http 10.0.0.3:4646 2>&1")
+
+    tokens = [(site.workdir / "operator.token").read_text(), monitoring_token(site)]
+    tokens += [site.machines[f"10.0.0.{number}"].output("cat", "/var/lib/shoal/admin.token") for number in hosts]
+    tokens += [site.machines[address].output("cat", "/etc/shoal/join.token") for address in ("10.0.0.2", "10.0.0.3")]
+    assert traffic.tls_clients(4646) >= {GATEWAY, MONITOR}
+    assert traffic.leaks(*tokens) == []
 
 
 def replace_the_signer(site, reader):
