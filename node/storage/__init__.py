@@ -4,7 +4,7 @@ Read in this order:
 
     state        what a running node loads at startup and writes in the background
     store        the tables, as load and put methods; services, external, records and tokens add their own
-    members      the stored form of the member list, and its clock
+    members      the stored form of the member list, and its clock; left_contacts marks those that left
     write_queue  the unsaved rows and their numbers; rows has the tables as maps
     writer       decides when to commit the queue, and gives each waiting caller the result
     stall        decides that a write hangs; disk_worker applies that to other files

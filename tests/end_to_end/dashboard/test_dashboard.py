@@ -153,6 +153,8 @@ def test_dashboard_changes_require_typed_confirmation_and_an_admin_token(page: P
         open_change("access", "Rotate the cluster key")
         confirm(seed.get("/v1/cluster/members")["cluster_id"][-6:].lower())
         wait_until("the key is another", lambda: seed.ask("GET", "/v1/cluster/keys").body != key)
+        page.wait("!!document.querySelector('#change li')")
+        page.evaluate("document.querySelector('#change button').click()")
         page.wait("!document.getElementById('change').open")
         assert [error for error in page.errors if not error.startswith("Failed to load")] == []
 

@@ -87,3 +87,30 @@ async def test_member_that_returned_after_a_forced_leave_is_named_when_it_fails(
     await cluster.add(name="n2")
     await cluster.converge()
     assert (await rotate(n1))["reaped"] == []
+
+
+@simulated(nodes=3, reap_after=REAP_AFTER_S)
+async def test_status_notes_a_rejected_host_until_it_is_turned_off(cluster):
+    n1, n2, n3 = cluster.machines
+    await lock_out(cluster, n3)
+    for member in (n1, n2):
+        (note,) = await notes_about(member, n3)
+        assert "n3" in note
+        assert "n3" not in member.statuses()
+    assert not [note for note in (await n3.status())["notes"] if n1.address in note or n2.address in note]
+
+    await n3.lose()
+    await trio.sleep(1_000)
+    assert not await notes_about(n1, n3)
+
+
+@simulated(nodes=3, reap_after=REAP_AFTER_S)
+async def test_note_ends_when_the_host_is_back_with_the_current_key(cluster):
+    n1, _, n3 = cluster.machines
+    await lock_out(cluster, n3)
+    assert await notes_about(n1, n3)
+    cluster.key_file.write_text((n1.data_dir / "cluster.key").read_text())
+    await n3.restart()
+    await cluster.converge()
+    await trio.sleep(30)
+    assert not await notes_about(n1, n3)
