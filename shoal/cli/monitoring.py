@@ -60,6 +60,7 @@ def monitoring(session: Session, directory: Path | None, addresses: tuple[str, .
     from shoal.monitoring.directory import write_directory
     from shoal.monitoring.files import render_files
     from shoal.monitoring.next_steps import list_steps, list_warnings
+    from shoal.monitoring.shared_name import find_shared_name
     from shoal.monitoring.survey import survey_cluster
 
     ctx = click.get_current_context()
@@ -67,7 +68,8 @@ def monitoring(session: Session, directory: Path | None, addresses: tuple[str, .
     has_client_certificate = ctx.params["client_cert"] is not None
     ca_file = ctx.params["ca_file"]
     survey = survey_cluster(session.client, ca_file, has_client_certificate=has_client_certificate, addresses=addresses)
-    outcomes = write_directory(directory, render_files(survey))
+    shared_name = find_shared_name(survey, session.client.url)
+    outcomes = write_directory(directory, render_files(survey, shared_name))
     steps = list(list_steps(survey, directory, outcomes, repeat_connection_options(ctx)))
     warnings = list(list_warnings(survey))
 

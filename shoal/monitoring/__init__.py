@@ -4,6 +4,7 @@
 
     survey      asks an agent what Prometheus needs to know about its cluster
     discovery   finds addresses that outlive any one host
+    shared_name finds the name to verify if the agents share one certificate
     files       the content of each file
     directory   writes the files, and keeps those that the user has edited
     next_steps  what the user still has to do

@@ -64,9 +64,12 @@ authorization:
 """Prometheus 2.42 does not apply the default type to discovery."""
 
 
-def render_files(survey: Survey) -> dict[str, bytes]:
-    """Return the content of each file by name. None of them is secret."""
-    files = {PROMETHEUS: _render_prometheus(survey).encode()}
+def render_files(survey: Survey, shared_name: str = "") -> dict[str, bytes]:
+    """Return the content of each file by name. None of them is secret.
+
+    With `shared_name`, Prometheus verifies that name instead of each agent's address.
+    """
+    files = {PROMETHEUS: _render_prometheus(survey, shared_name).encode()}
     for name in (ALERTS, ALERTMANAGER, GRAFANA):
         files[name] = resources.files("shoal.monitoring").joinpath(name).read_bytes()
     if survey.tls and survey.tls.authorities:
@@ -74,9 +77,9 @@ def render_files(survey: Survey) -> dict[str, bytes]:
     return files
 
 
-def _render_prometheus(survey: Survey) -> str:
+def _render_prometheus(survey: Survey, shared_name: str) -> str:
     # Discovery and scrapes are separate HTTP clients, so each needs the credentials.
-    credentials = _render_credentials(survey)
+    credentials = _render_credentials(survey, shared_name)
     scheme = "https" if survey.tls else "http"
     shared_credentials = _render_credentials(survey, survey.tls.server_name if survey.tls else "")
     sources = [

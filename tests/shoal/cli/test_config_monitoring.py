@@ -219,6 +219,28 @@ def test_system_ca_needs_no_file_and_a_client_key_is_not_copied(run: Run, direct
     assert "PRIVATE KEY" not in str(snapshot(directory))
 
 
+@pytest.mark.parametrize(
+    ("names", "expected"),
+    [
+        ("DNS:other,DNS:shoal-http.prod", "shoal-http.prod"),
+        ("DNS:*.prod", "shoal-http.prod"),
+        ("DNS:shoal-http.prod,IP:10.0.0.2", None),
+        ("DNS:other", None),
+    ],
+    ids=["shared", "wildcard", "each host has its own", "unrelated"],
+)
+def test_certificate_without_the_agents_addresses_is_verified_by_name(run: Run, directory: Path, names, expected):
+    certificate, key = make_certificate(directory.parent, f"{names},IP:127.0.0.1")
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(certificate, key)
+    with serve(server) as agent:
+        describe_cluster(agent, [target(1, scheme="https"), target(2, scheme="https")])
+        generate(run, "--http", agent.url, "--ca-file", str(certificate), "--discovery-address", "shoal-http.prod")
+    job = read_job(directory)
+    assert job["tls_config"].get("server_name") == expected
+    assert job["tls_config"]["ca_file"] == "shoal-ca.pem"
+
+
 def test_files_are_readable_whatever_the_umask(run: Run, directory: Path) -> None:
     previous = os.umask(0o077)
     try:
