@@ -40,7 +40,7 @@ class Manual:
         return found
 
 
-def client_recipe(service: str = "shoal-http") -> str:
+def client_recipe(service: str = "shoal-http", scheme: str = "https") -> str:
     """Return the Kubernetes guide's script for a replica of `worker`, which sends its requests to the given Service."""
     (script,) = Manual().blocks("deploy/README.md", "Register a service")
-    return script.replace("http://shoal-http:", f"http://{service}:")
+    return script.replace("https://shoal-http:", f"{scheme}://{service}:")

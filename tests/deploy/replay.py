@@ -96,7 +96,7 @@ class Replay:
         shared |= {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "TMPDIR": str(directory)}
         for pod in pods:
             environ = shared | {"SHOAL_TOKEN": token, "HOSTNAME": pod.name, "POD_IP": pod.address}
-            command = (*self.network.launcher(pod.host), "sh", "-c", client_recipe(self.service))
+            command = (*self.network.launcher(pod.host), "sh", "-c", client_recipe(self.service, "http"))
             log = directory / f"{pod.name}.log"
             pod.processes.enter_context(running(command, log=log, env=environ, start_new_session=True))
 

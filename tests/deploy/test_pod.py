@@ -17,6 +17,7 @@ from shoal.node.config.parse import ConfigError
 from shoal.node.storage.key_file import write_key_file
 from shoal.simulations.processes.agent_process import AgentProcess
 from tests.deploy.manifest import DEPLOY, pod_container, pod_environ
+from tests.support.certificate import make_certificate
 from tests.support.http import request
 from tests.support.polling import wait_until
 from tests.support.programs import run
@@ -97,12 +98,30 @@ def test_join_requires_a_token_on_every_listener(pod: AgentProcess) -> None:
         assert status(url, method, path, {"Authorization": f"Bearer {pod.token}"}) == 200
 
 
+def test_pod_with_a_certificate_serves_only_its_probes_in_cleartext(tmp_path: Path) -> None:
+    certificate, key = make_certificate(tmp_path)
+    pod = make_pod(tmp_path)
+    pod.environ |= {"SHOAL_HTTP_TLS_CERT": str(certificate), "SHOAL_HTTP_TLS_KEY": str(key)}
+    try:
+        pod.start()
+        plain = str(pod.url).replace("https://", "http://")
+        for name in ("startupProbe", "livenessProbe", "readinessProbe"):
+            path = pod_container()[name]["httpGet"]["path"]
+            wait_until(f"{name} passes", lambda path=path: status(plain, "GET", path, {}) == 200)
+        assert status(plain, "GET", "/readyz", {"Host": "example.com"}) == 403
+        with pytest.raises(ConnectionError):
+            status(plain, "GET", "/v1/cluster/members", {"Authorization": f"Bearer {pod.token}"})
+    finally:
+        pod.kill()
+
+
 def test_documented_token_works_on_every_pod_and_a_scale_down_fails_nobody(tmp_path: Path) -> None:
     *_, source = pod_container()["envFrom"]
     command = (DEPLOY / "README.md").read_text().split(f"create configmap {source['configMapRef']['name']} ")[1]
     operator_key = str(tmp_path / "operator.key")
     public_key = run(sys.executable, "-m", "shoal", "keys", "operator", operator_key).stdout.split()[-1]
     settings = dict(re.findall(r"--from-literal=(\w+)=(\S+)", command.replace('"$OPERATOR"', public_key)))
+    del settings["SHOAL_HTTP_TLS_CERT"], settings["SHOAL_HTTP_TLS_KEY"]  # as in a cluster without the secret
     write_key_file(tmp_path / "cluster.key")
     settings |= {"SHOAL_KEY_FILE": str(tmp_path / "cluster.key"), "SHOAL_JOIN": ""}
     names = ("shoal-0", "shoal-1", "shoal-2")

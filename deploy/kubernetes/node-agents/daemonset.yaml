@@ -100,6 +100,7 @@ spec:
             preStop:
               exec:
                 command: [sleep, "20"]
+          # With TLS, the agent still serves these probes over plain HTTP.
           startupProbe:
             httpGet:
               path: /livez
@@ -137,6 +138,9 @@ spec:
               readOnly: true
             - name: scratch
               mountPath: /tmp
+            - name: shoal-tls
+              mountPath: /shoal-tls
+              readOnly: true
       volumes:
         - name: data
           emptyDir: {}
@@ -146,3 +150,10 @@ spec:
           secret:
             secretName: shoal-key
             defaultMode: 0440
+        # The ConfigMap shoal-settings turns TLS on by naming these files. If it does and the secret is missing, the
+        # agent does not start, so it never falls back to cleartext.
+        - name: shoal-tls
+          secret:
+            secretName: shoal-tls
+            defaultMode: 0440
+            optional: true

@@ -8,6 +8,7 @@ heartbeats of the instance `worker`, and never registers it again.
 
 import json
 import os
+import ssl
 import sys
 import threading
 import time
@@ -17,11 +18,12 @@ from urllib.request import Request, urlopen
 LOOKUPS_MAX = 20_000
 LOOKUP_EVERY_S = 0.1
 HEARTBEAT_EVERY_S = 5
+TLS = ssl.create_default_context(cafile=os.environ.get("SHOAL_CA_FILE"))
 
 
 def call(method, url, body=None, timeout_s=10):
     headers = {"Authorization": f"Bearer {os.environ['SHOAL_TOKEN']}", "Content-Type": "application/json"}
-    with urlopen(Request(url, body, headers, method=method), timeout=timeout_s) as response:
+    with urlopen(Request(url, body, headers, method=method), timeout=timeout_s, context=TLS) as response:
         return json.load(response)
 
 

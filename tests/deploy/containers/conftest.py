@@ -30,7 +30,7 @@ def builder():
 @pytest.fixture(scope="session")
 def runtimes():
     """Fetch Kubernetes and Docker, or skip the test if they cannot run here."""
-    require("apt-get", "micromamba", "unshare", "nsenter", "pgrep", "ip", "iptables", "curl")
+    require("apt-get", "micromamba", "unshare", "nsenter", "pgrep", "ip", "iptables", "curl", "tcpdump", "openssl")
     if reason := why_no_sandbox():
         pytest.skip(reason)
     fetch_programs()

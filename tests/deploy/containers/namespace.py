@@ -1,11 +1,15 @@
 """An operator who follows the Kubernetes guide in one namespace."""
 
+import base64
 import json
 import shutil
 from collections import Counter
 from contextlib import contextmanager
 from dataclasses import replace
 
+import yaml
+
+from tests.deploy.capture import BEYOND_LOOPBACK
 from tests.deploy.containers.sandbox import HERE
 from tests.deploy.manifest import DEPLOY, NODE_AGENT, pod_container, pod_template
 from tests.deploy.manual import Manual, client_recipe
@@ -14,6 +18,8 @@ from tests.support.polling import wait_until
 PODS = ("shoal-0", "shoal-1", "shoal-2")
 REPLICAS = 2
 TIMEOUT_S = 180.0
+HTTP_PORT = 4646
+FORWARDED_PORT = 14646
 
 
 def guide(heading):
@@ -25,6 +31,8 @@ class Namespace:
 
     def __init__(self, sandbox, name):
         self.name = name
+        self.manual = Manual()
+        """The release whose guide the operator and the clients follow."""
         self.directory = sandbox.directory / name
         self.use_manifests(DEPLOY)
         config = shutil.copy(sandbox.directory / ".kube/config", self.directory)
@@ -36,6 +44,12 @@ class Namespace:
             kubectl config set-context --current --namespace {name}
             kubectl wait --for=create serviceaccount/default
         """)
+
+    def guide(self, heading, language="sh"):
+        return self.manual.blocks("deploy/README.md", heading, language)
+
+    def install(self):
+        self.run("".join(self.guide("Kubernetes")))
 
     def use_manifests(self, deploy, tag="latest"):
         shutil.copytree(deploy, self.directory / "deploy", dirs_exist_ok=True)
@@ -103,11 +117,27 @@ class Namespace:
     @contextmanager
     def forwarded(self):
         """Forward a port as the guide does, and yield a function that runs commands with the guide's variables."""
-        forward, exports, *_ = guide("Connect clients")
+        forward, exports, *_ = self.guide("Connect clients")
         log = self.directory / "forward.log"
         with self.shell.background(forward, log):
             self.wait("the port is forwarded", lambda: "Forwarding" in log.read_text())
             yield lambda script: self.run(exports + script)
+
+    def capture(self):
+        """Record the pod network and the forwarded port. The control plane's own loopback traffic has the secrets."""
+        return self.shell.capture(f"({BEYOND_LOOPBACK}) or port {FORWARDED_PORT}")
+
+    def tokens(self):
+        """Return the tokens that the guide has created or used."""
+        secrets = self.get("secrets")
+        stored = (secrets["shoal-app"]["data"]["SHOAL_TOKEN"], secrets["shoal-monitoring"]["data"]["shoal.token"])
+        admin = self.run("kubectl exec shoal-0 -- cat /data/shoal/admin.token")
+        return [admin, *(base64.b64decode(one).decode() for one in stored)]
+
+    def client_addresses(self):
+        """Return the addresses from which tokens are sent: the clients' pods, and the operator's machine."""
+        pods = self.get("pods --selector shoal-client=true").values()
+        return {pod["status"]["podIP"] for pod in pods} | {"127.0.0.1"}
 
     def start_app(self):
         """Start the pod `app`, an idle client."""
@@ -157,19 +187,21 @@ class Namespace:
 
 def _client_template(name, command, grace_s):
     """Return a pod that has what the guide asks of a client."""
-    container = {
+    (snippet,) = Manual().blocks("deploy/README.md", "Connect clients", "yaml")
+    documented = yaml.safe_load(snippet)
+    (client,) = documented["containers"]
+    container = client | {
         "name": name,
         "image": "shoal",
         "imagePullPolicy": "Never",
         "command": command,
-        "envFrom": [{"secretRef": {"name": "shoal-app"}}],
-        "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
-        "volumeMounts": [{"name": "scratch", "mountPath": "/tmp"}],
+        "env": [*client["env"], {"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
+        "volumeMounts": [*client["volumeMounts"], {"name": "scratch", "mountPath": "/tmp"}],
         "securityContext": pod_container()["securityContext"],
     }
     spec = {
         "containers": [container],
-        "volumes": [{"name": "scratch", "emptyDir": {}}],
+        "volumes": [*documented["volumes"], {"name": "scratch", "emptyDir": {}}],
         "securityContext": pod_template()["spec"]["securityContext"],
         "terminationGracePeriodSeconds": grace_s,
     }

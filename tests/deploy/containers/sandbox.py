@@ -15,6 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.deploy.capture import BEYOND_LOOPBACK, capture
 from tests.deploy.containers import programs
 from tests.deploy.containers.images import SEARCH_PATH
 from tests.support.polling import wait_until
@@ -71,6 +72,10 @@ class Sandbox:
     def background(self, script, log):
         """Run a script for the duration of a block, as in another terminal."""
         return running(self.command(script), log=log, env=self.environ, start_new_session=True)
+
+    def capture(self, selection=BEYOND_LOOPBACK):
+        """Record the network for the duration of a block. Every container's link has one end in the sandbox."""
+        return capture(("nsenter", "--target", self.pid, "--net"), self.cwd / "network.pcap", selection)
 
 
 @contextmanager

@@ -5,10 +5,11 @@ import shutil
 import time
 from dataclasses import replace
 from functools import partial
+from ipaddress import ip_network
 
 import pytest
 
-from tests.deploy.containers.namespace import TIMEOUT_S, guide
+from tests.deploy.containers.namespace import HTTP_PORT, TIMEOUT_S, guide
 from tests.deploy.containers.sandbox import open_sandbox
 from tests.deploy.manifest import DEPLOY
 from tests.support.polling import wait_until
@@ -16,6 +17,7 @@ from tests.support.polling import wait_until
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 NODES = {"n1", "n2", "n3"}
+GOSSIP_PORT = 7946
 NEWCOMER_S = 60
 """For how long the members ignore a node's key changes."""
 
@@ -38,7 +40,26 @@ def health(shell, container):
     return shell.run(f"docker inspect --type container --format '{{{{.State.Health.Status}}}}' {container}").strip()
 
 
+def address_of(shell, container):
+    template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+    return shell.run(f"docker inspect --type container --format '{template}' {container}").strip()
+
+
 def test_guide_from_start_to_removal(shell):
+    """The guide's commands run inside the containers, so only gossip crosses the network."""
+    with shell.capture() as traffic:
+        run = follow_compose_guide(shell)
+        tokens = [run(f"docker compose exec {node} cat /data/admin.token") for node in NODES]
+        addresses = {address_of(shell, f"shoal-{node}-1") for node in NODES}
+    assert traffic.leaks(*tokens) == []
+    assert traffic.clients(GOSSIP_PORT) >= addresses
+
+    run(*guide("Remove the Compose cluster"))
+    assert run("docker ps --all --quiet; docker volume ls --quiet") == ""
+
+
+def follow_compose_guide(shell):
+    """Return a function that runs further commands with the guide's variables."""
     export, _, start = guide("Compose")[0].partition("\n")
     start = start.replace("--build", "--no-build")  # the sandbox reaches no registry
 
@@ -67,9 +88,7 @@ def test_guide_from_start_to_removal(shell):
     run(copy_key + restart)
     wait("n3 is healthy", lambda: health(shell, "shoal-n3-1") == "healthy")
     wait("n3 is a new member", lambda: live_members().get("n3") not in (None, ids["n3"]))
-
-    run(*guide("Remove the Compose cluster"))
-    assert run("docker ps --all --quiet; docker volume ls --quiet") == ""
+    return run
 
 
 @pytest.mark.parametrize("access", ["ro", "rw"])
@@ -94,3 +113,41 @@ def test_guide_mounts_a_key_file(shell):
         wait("the container is healthy", lambda: health(shell, "shoal") == "healthy")
     finally:
         shell.attempt("docker rm --force shoal; docker volume rm shoal")
+
+
+@pytest.fixture
+def seed(shell):
+    """Run the first host of a cluster with a CA on Docker's machine, and return its address on the bridge."""
+    address = shell.run("docker network inspect bridge --format '{{(index .IPAM.Config 0).Subnet}}'")
+    address = str(next(ip_network(address.strip()).hosts()))
+    shell.run("shoal init --tls etc")
+    agent = f"exec shoal agent --config etc/shoal.toml --data-dir data --advertise {address}"
+    with shell.background(agent, shell.cwd / "seed.log"):
+        wait("the seed is ready", lambda: not shell.attempt("SHOAL_DATA_DIR=data shoal health").returncode)
+        shell.run("cp data/cluster.key .; chown 10001 cluster.key; SHOAL_DATA_DIR=data shoal keys ca > ca.pem")
+        yield address
+    shell.attempt("docker rm --force shoal; docker volume rm shoal")
+
+
+def test_guide_serves_other_hosts_without_exposing_their_token(shell, seed):
+    (start,) = guide("Serve other hosts")
+    without_ca = start.replace("--env SHOAL_HTTP_TLS_CA=/keys/ca.pem", "").replace("--detach", "--rm")
+    refused = shell.attempt(f"SEED={seed}\n{without_ca}")
+    assert refused.returncode
+    assert "TLS" in refused.stderr
+
+    with shell.capture() as traffic:
+        shell.run(f"SEED={seed}\n{start}")
+        wait("the container is healthy", lambda: health(shell, "shoal") == "healthy")
+        options = "--cluster --operator-key etc/operator.key --name operator --scope admin"
+        token = shell.run(f"SHOAL_DATA_DIR=data shoal token create {options}").strip()
+        address = f"{address_of(shell, 'shoal')}:{HTTP_PORT}"
+        client = f"SHOAL_TOKEN={token} SHOAL_CA_FILE=ca.pem SHOAL_HTTP_ADDR={address} shoal"
+        wait("the container accepts the token", lambda: not shell.attempt(f"{client} members").returncode)
+        assert json.loads(shell.attempt(f"{client} status --json").stdout)["security"]["operator_key"]
+        assert "cleartext" not in shell.run(f"{client} config monitoring 2>&1")
+        admin_tokens = shell.run("cat data/admin.token; echo; docker exec shoal cat /data/admin.token").split()
+    assert traffic.leaks(token, *admin_tokens) == []
+    assert seed in traffic.tls_clients(HTTP_PORT)
+    assert address in (shell.cwd / "monitoring/prometheus.yml").read_text()
+    assert "http://" not in (shell.cwd / "monitoring/prometheus.yml").read_text()

@@ -1,6 +1,8 @@
 """The Kubernetes guide's own commands, under a real kubelet."""
 
+import re
 import time
+from contextlib import contextmanager
 from datetime import datetime
 from itertools import count
 
@@ -9,18 +11,20 @@ import pytest
 from shoal.benchmarks.release import commit_of, previous_release
 from tests.deploy.containers import programs
 from tests.deploy.containers.images import BASE
-from tests.deploy.containers.namespace import PODS, Namespace, guide
+from tests.deploy.containers.namespace import FORWARDED_PORT, HTTP_PORT, PODS, Namespace, guide
 from tests.deploy.containers.sandbox import open_sandbox
 from tests.deploy.manifest import DEPLOY, KUBERNETES, NODE_AGENT, pod_template, read_yaml
+from tests.deploy.manual import Manual
 from tests.support.environment import export
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 RELEASE = previous_release()
 DNS_CACHE_S = 30
-HTTP_URL = "http://shoal-http:4646"
-NODE_URL = f"http://{NODE_AGENT}:4646"
+HTTP_URL = "https://shoal-http:4646"
+NODE_URL = f"https://{NODE_AGENT}:4646"
 NUMBERS = count(1)
+APP_TOKEN = "SHOAL_TOKEN=$(kubectl get secret shoal-app --output jsonpath={.data.SHOAL_TOKEN} | base64 --decode)"
 
 
 @pytest.fixture(scope="module")
@@ -50,8 +54,20 @@ def namespace(kubernetes):
 
 def install_until(namespace, command):
     """Run the guide's installation up to a command."""
-    (install,) = guide("Kubernetes")
+    install = "".join(guide("Kubernetes"))
     namespace.run(install[: install.index(command)])
+
+
+@contextmanager
+def no_token_in_cleartext(namespace):
+    """Capture the network during a block that installs Shoal and leaves its clients running."""
+    with namespace.capture() as traffic:
+        yield
+        tokens = namespace.tokens()
+        clients = namespace.client_addresses()
+    assert traffic.leaks(*tokens) == []
+    assert traffic.tls_clients(HTTP_PORT) | traffic.tls_clients(FORWARDED_PORT) >= clients
+    assert traffic.clients(HTTP_PORT, containing=b"GET /readyz"), "the capture cannot read even the kubelet's probes"
 
 
 def connect_clients_and_monitor(namespace):
@@ -77,7 +93,13 @@ def uninstall(namespace, lookup_url):
 
 
 def test_guide_from_install_to_uninstall(namespace):
-    namespace.run(*guide("Kubernetes"))
+    with no_token_in_cleartext(namespace):
+        follow_guide(namespace)
+    uninstall(namespace, HTTP_URL)
+
+
+def follow_guide(namespace):
+    namespace.install()
     ids = namespace.wait_for_cluster()
     connect_clients_and_monitor(namespace)
     namespace.start_workers("shoal-http")
@@ -85,7 +107,10 @@ def test_guide_from_install_to_uninstall(namespace):
 
     apply, restart, _ = guide("Update the pods")
     with namespace.every_lookup_passing(HTTP_URL):
-        namespace.run(apply + restart)
+        _, issue_certificate, _ = guide("Kubernetes")
+        first_certificate = served_certificate(namespace)
+        namespace.run(issue_certificate + apply + restart)
+        assert served_certificate(namespace) != first_certificate
         time.sleep(2 * DNS_CACHE_S)  # a TTL would expire in this time, and a rotation needs it
         assert namespace.wait_for_cluster() == ids
         rotate_key_and_replace_volume(namespace, ids)
@@ -98,11 +123,21 @@ def test_guide_from_install_to_uninstall(namespace):
     namespace.wait("Prometheus scrapes the new pods", lambda: namespace.scraped_pods() == PODS)
 
     namespace.wait_for_workers()
-    uninstall(namespace, HTTP_URL)
+
+
+def served_certificate(namespace):
+    script = "import ssl; print(ssl.get_server_certificate(('shoal-register', 4646)))"
+    return namespace.run("kubectl exec --stdin app -- python3", script)
 
 
 def test_guide_with_node_agents(namespace):
-    namespace.run(*guide("Kubernetes"))
+    with no_token_in_cleartext(namespace):
+        follow_guide_with_node_agents(namespace)
+    uninstall(namespace, NODE_URL)
+
+
+def follow_guide_with_node_agents(namespace):
+    namespace.install()
     namespace.wait_for_cluster()
     connect_clients_and_monitor(namespace)
     namespace.run(*guide("Run an agent on each node"))
@@ -132,8 +167,6 @@ def test_guide_with_node_agents(namespace):
     namespace.run("kubectl scale deployment/worker --replicas=1")
     namespace.wait("one replica is left", lambda: len(namespace.get("pods --selector app=worker")) == 1)
     assert len(namespace.shoal(second, "services worker")) == 1
-
-    uninstall(namespace, NODE_URL)
 
 
 def rotate_key_and_replace_node_agent(namespace, old):
@@ -247,17 +280,51 @@ def test_renamed_overlay_grows_from_one_replica(namespace):
     )
 
 
-def test_pods_of_the_previous_release_upgrade_in_place(namespace, released_source):
-    namespace.use_manifests(released_source / "deploy", RELEASE)
-    namespace.run(*guide("Kubernetes"))
+def test_pods_of_the_previous_release_upgrade_and_roll_back(namespace, released_source):
+    install_previous_release(namespace, released_source)
     ids = namespace.wait_for_cluster()
+    for deploy, tag in ((DEPLOY, "latest"), (released_source / "deploy", RELEASE)):
+        update(namespace, deploy, tag)
+        assert namespace.wait_for_cluster() == ids
+        with namespace.forwarded() as run:
+            assert "web" in run(f"{APP_TOKEN} shoal services")
+
+
+def test_cluster_without_tls_turns_it_on_and_never_falls_back(namespace):
+    create_ca, issue_certificate, install = guide("Kubernetes")
+    namespace.run(re.sub(r"--from-literal=SHOAL_HTTP_TLS_\S+", "", install))
+    ids = namespace.wait_for_cluster()
+
+    # The capture must find the token that this cluster's clients expose.
+    with namespace.capture() as traffic, namespace.forwarded() as run:
+        run(f"export SHOAL_HTTP_ADDR=http://127.0.0.1:{FORWARDED_PORT} SHOAL_CA_FILE=\n{guide('Connect clients')[2]}")
+        address = f"http://{namespace.address_of('shoal-1')}:{HTTP_PORT}"
+        namespace.run(f"{APP_TOKEN} shoal members --http {address}")
+    assert {flow.target_port for flow in traffic.leaks()} == {FORWARDED_PORT, HTTP_PORT}
+
+    namespace.run(create_ca + issue_certificate + "".join(guide("Turn on TLS in an existing cluster")))
+    assert namespace.wait_for_cluster() == ids
+    namespace.start_app()
+    namespace.run(f"kubectl exec app -- shoal members --http {HTTP_URL}")
+
+    namespace.run("kubectl delete secret shoal-tls; kubectl delete pod shoal-2")
+    logs = "kubectl logs shoal-2"
+    namespace.wait("the log names the file", lambda: "/shoal-tls/tls.crt" in namespace.shell.attempt(logs).stdout)
+    assert "shoal-2" not in namespace.ready_pods()
+
+
+def install_previous_release(namespace, released_source):
+    """Follow that release's guide, and register a service."""
+    namespace.manual = Manual(commit_of(RELEASE))
+    namespace.use_manifests(released_source / "deploy", RELEASE)
+    namespace.install()
+    namespace.wait_for_cluster()
     with namespace.forwarded() as run:
         run("shoal services register web --port 80")
-        run(guide("Connect clients")[2])
+        run(namespace.guide("Connect clients")[2])
 
-    namespace.use_manifests(DEPLOY)
+
+def update(namespace, deploy, tag):
+    namespace.use_manifests(deploy, tag)
     namespace.run(guide("Update the pods")[0])
-    assert namespace.wait_for_cluster() == ids
-    assert {pod["spec"]["containers"][0]["image"] for pod in namespace.get("pods").values()} == {"shoal:latest"}
-    namespace.start_app()
-    assert "web" in namespace.run("kubectl exec app -- shoal services --http http://shoal-http:4646")
+    assert {pod["spec"]["containers"][0]["image"] for pod in namespace.get("pods").values()} == {f"shoal:{tag}"}
