@@ -197,6 +197,8 @@ def _client_template(name, command, grace_s):
         "command": command,
         "env": [*client["env"], {"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
         "volumeMounts": [*client["volumeMounts"], {"name": "scratch", "mountPath": "/tmp"}],
+        # Without a request, a busy machine starves the pod until its heartbeats miss their TTL.
+        "resources": {"requests": {"cpu": "250m"}},
         "securityContext": pod_container()["securityContext"],
     }
     spec = {

@@ -262,21 +262,29 @@ def test_pods_get_no_clients_while_a_policy_blocks_gossip(namespace):
 
 
 def test_renamed_overlay_grows_from_one_replica(namespace):
-    install_until(namespace, "kubectl apply")
+    install_until(namespace, "kubectl apply --kustomize")
+    _, issue_certificate, _ = guide("Kubernetes")
+    names = "{a-shoal-http-z,a-shoal-register-z,a-shoal-node-z,a-shoal-z-0.a-shoal-z}"
+    namespace.run(issue_certificate.replace("{shoal,shoal-http,shoal-register,shoal-node}", names))
+
+    def health(host):
+        command = f"cat > /tmp/ca.pem; shoal health --ca-file /tmp/ca.pem --http https://{host}:4646"
+        return f"kubectl exec --stdin a-shoal-z-1 -- sh -c '{command}' < shoal-ca.pem"
+
     overlay = "{resources: [../deploy/kubernetes], namePrefix: a-, nameSuffix: -z, replicas: [{name: shoal, count: 1}]}"
     namespace.run("mkdir overlay; cat > overlay/kustomization.yaml; kubectl apply --kustomize overlay", overlay)
     namespace.wait_for_cluster(["a-shoal-z-0"])
     namespace.run("kubectl scale statefulset/a-shoal-z --replicas=2")
     namespace.wait_for_cluster(["a-shoal-z-0", "a-shoal-z-1"])
     for host in ("a-shoal-http-z", "a-shoal-register-z", "a-shoal-z-0.a-shoal-z"):
-        namespace.run(f"kubectl exec a-shoal-z-1 -- shoal health --http http://{host}:4646")
+        namespace.run(health(host))
 
     overlay = overlay.replace("count: 1}]", "count: 2}], components: [../deploy/kubernetes/node-agents]")
     namespace.run("cat > overlay/kustomization.yaml; kubectl apply --kustomize overlay", overlay)
     namespace.run("kubectl rollout status daemonset/a-shoal-node-z")
-    health = "kubectl exec a-shoal-z-1 -- shoal health --http http://a-shoal-node-z:4646"
+    check = health("a-shoal-node-z")
     namespace.wait(
-        "the renamed Service leads to the node's agent", lambda: not namespace.shell.attempt(health).returncode
+        "the renamed Service leads to the node's agent", lambda: not namespace.shell.attempt(check).returncode
     )
 
 
