@@ -157,6 +157,20 @@ async def test_new_node_without_tls_stays_on_loopback(site, listener):
     await site.refusal("n2", key_file=site.copy_of("n1"), **{listener: OPEN})
 
 
+async def test_cluster_can_give_up_its_ca(site):
+    async def has_ca(**settings):
+        async with shoal.open_node(site.config(**settings)) as node:
+            return node.facade.keys.cluster_has_ca  # while it has one, Prometheus gets no agent without TLS
+
+    await site.start(http_tls_ca=site.ca)
+    assert await has_ca(http_allow_open="true")
+    await site.refusal(http=OPEN)
+    site.key_file.write_text(site.key_file.read_text().replace("# This cluster uses TLS.\n", ""))
+    assert await has_ca()
+    assert not await has_ca(http_allow_open="true")
+    await site.start("n2", key_file=site.copy_of("n1"), http=OPEN)
+
+
 async def test_own_certificate_meets_the_requirement_and_imposes_none(site):
     own = {"http_tls_cert": site.ca, "http_tls_key": site.ca.with_name("ca.key"), "http": OPEN}
     await site.start(**own)
