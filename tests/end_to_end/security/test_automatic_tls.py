@@ -79,7 +79,7 @@ def test_a_token_is_all_that_a_host_needs(start, etc, server):
 
     assert _verifies(n1, etc / "ca.pem")
     assert _run(n3, "keys", "ca").stdout == (etc / "ca.pem").read_text()
-    with urlopen(f"http://{n2.http_bind}/livez") as response:
+    with urlopen(f"http://{n2.http_bind}/v1/agent/health") as response:
         assert response.status == 200
     assert json.loads(_run(n3, "status", "--json").stdout)["security"]["tls"]
     assert "n1" in _run(n2, "members", "--http", f"https://{n2.http_bind}").stdout
@@ -99,7 +99,7 @@ def test_local_commands_work_over_tls_before_and_after_the_first_certificate(sta
     assert not _verifies(n1, etc / "ca.pem")
     assert "n1" in _run(n1, "members").stdout
     with pytest.raises(OSError):
-        urlopen(f"http://{n1.http_bind}/livez")
+        urlopen(f"http://{n1.http_bind}/v1/agent/health")
 
     (tmp_path / "n2-data").mkdir(mode=0o700)
     key.rename(tmp_path / "n2-data" / "ca.key")
