@@ -73,8 +73,8 @@ def _follow_default(session: Session, index: int | None) -> EventFeed:
 def _follow(session: Session, index: int | None, kinds: tuple[str, ...]) -> EventFeed:
     """Return the agent's events, reporting connects and disconnects on standard error."""
     feed = EventFeed(session.client, index, kinds)
-    url = session.client.url
-    feed.when_open = lambda: print_text(f"shoal: connected to {url}; press Ctrl-C to stop", err=True)
+    client = session.client  # its URL may change to https when it connects
+    feed.when_open = lambda: print_text(f"shoal: connected to {client.url}; press Ctrl-C to stop", err=True)
     feed.when_broken = lambda reason, pause_s: print_text(
         f"shoal: {escape(reason)}; trying again in {pause_s:g} s", err=True
     )

@@ -45,7 +45,8 @@ def _test_for_tls(connection: socket.socket, address: str, deadline: Deadline) -
     except ConnectionError:
         raise UnreachableError(
             f"{address} closed the connection when tested for TLS, so the request was not sent: "
-            "check that this is the HTTP port, and that the agent has its certificate"
+            "check that this is the HTTP port, and that the agent has its certificate. "
+            "For a proxy that has no TLS, begin the address with http://"
         ) from None
 
 
