@@ -2,7 +2,7 @@
 
 import pytest
 
-from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part
+from shoal.protocol.catalog.external import ExternalKey, ExternalNode, Part, make_scope
 from shoal.protocol.catalog.service import Service
 from tests.api.consul.zero_values import cases, read_table, run_case
 from tests.api.http_client import fetch_consul
@@ -39,5 +39,5 @@ async def test_default_weights_are_stored_for_members_of_older_releases():
     view = MemoryNode(1)
     body = {"Node": "x", "Address": "192.0.2.1", "Service": {"Service": "s", "Weights": {"Passing": 0, "Warning": 0}}}
     await fetch_consul(view, "PUT", "/v1/catalog/register", body)
-    stored = view.node.catalog.external.body(ExternalKey("x", Part.SERVICE, "s"))
+    stored = view.node.catalog.external.body(ExternalKey("x", Part.SERVICE, "s", make_scope("dc1")))
     assert Service.decode("s", stored).weights == (1, 1)

@@ -21,10 +21,11 @@ class Viewed:
 
     def __init__(self, *known: Statement) -> None:
         self.engine = engine = started(ME, None, PEER.record(FIRST), *known)
+        state = SimpleNamespace(store=SimpleNamespace(read=lambda _: []))
         node = SimpleNamespace(
             engine=engine,
             membership=engine.membership,
-            member_list=MemberList(SimpleNamespace(engine=engine, subscribe=lambda *_, **__: None), None),
+            member_list=MemberList(SimpleNamespace(engine=engine, subscribe=lambda *_, **__: None), state),
             catalog=SimpleNamespace(of=lambda _: SimpleNamespace(coordinate=None)),
             unix_time=float,
         )
