@@ -21,7 +21,7 @@ class Viewed:
 
     def __init__(self, *known: Statement) -> None:
         self.engine = engine = started(ME, None, PEER.record(FIRST), *known)
-        state = SimpleNamespace(store=SimpleNamespace(read=lambda _: []))
+        state = SimpleNamespace(store=SimpleNamespace(read=lambda *_: []))
         node = SimpleNamespace(
             engine=engine,
             membership=engine.membership,
