@@ -107,9 +107,11 @@ def _is_published(transition: Transition, kinds: set[ChangeKind]) -> bool:
         return bool(kinds - {ChangeKind.CONFLICT, ChangeKind.UPDATE})
     if now.status in GONE or before.record is now.record:
         return True
-    if before.record.start != now.record.start and before.incarnation != now.incarnation:
-        if not before.is_announced and not now.is_announced:
-            return ChangeKind.SUSPECT in kinds
+    is_newer = before.incarnation != now.incarnation
+    # Users have not seen this member join, so they have nothing to update. The join will bring its latest record.
+    if is_newer and not before.is_announced and not now.is_announced:
+        return ChangeKind.SUSPECT in kinds
+    if is_newer and before.record.start != now.record.start:
         return bool(kinds & {ChangeKind.RESTART, ChangeKind.JOIN})
     same = _content(before.record) == _content(now.record)
     return same or bool(kinds & {ChangeKind.UPDATE, ChangeKind.RESTART, ChangeKind.JOIN})

@@ -9,6 +9,10 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.effects import Changed, ChangeKind
 from shoal.protocol.swim.members.member import Member
+from shoal.protocol.swim.members.merge import MemberState
+from shoal.simulations.checkers.events import _is_published
+from shoal.simulations.checkers.shadow import HeldState, Transition
+from tests.protocol.swim.bench import FIRST, SUBJECT
 from tests.simulations.checkers.checker_harness import CheckerHarness
 
 KEPT = (
@@ -75,3 +79,14 @@ def test_published_changes_reports_a_wrong_event(monkeypatch: pytest.MonkeyPatch
     harness = CheckerHarness()
     harness.crash(harness.nodes[4])
     assert harness.complainers() == {"published-changes"}
+
+
+@pytest.mark.parametrize("has_joined", [False, True])
+def test_update_is_due_only_for_a_member_that_users_saw_join(has_joined):
+    before, now = (
+        HeldState(MemberState(SUBJECT.record(FIRST + number, tags={"v": str(number)})), 0, Status.SUSPECT, has_joined)
+        for number in (0, 1)
+    )
+    transition = Transition(SUBJECT.id, before, now)
+    assert _is_published(transition, {ChangeKind.SUSPECT}) is not has_joined
+    assert not _is_published(transition, set())
