@@ -41,6 +41,9 @@ class TagChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     set: dict[str, str] = {}
     delete: list[str] = []
+    """Tags to remove, even if the configuration sets them."""
+    reset: list[str] = []
+    """Tags to return to their configured values. One that is not configured is removed."""
 
 
 class EvictionRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -176,9 +179,9 @@ class ClusterRoutes(Handlers):
 
     @operation(Scope.ADMIN, PRETTY, body=TagChange, answer=TagsAnswer)
     async def tags(self, request: Request) -> Response:
-        """Change the node's own tags. Deleting a value that overrides a configured one returns the tag to that."""
+        """Set or delete some of the node's own tags, or reset them to their configured values."""
         change = read_body(request, TagChange)
         if both := sorted(change.set.keys() & set(change.delete)):
             raise InvalidRequest(f"cannot both set and delete the tag {quote_input(both[0])}")
-        tags = await self._facade.cluster.set_tags(change.set, change.delete, restore_configured=True)
+        tags = await self._facade.cluster.set_tags(change.set, change.delete, reset=change.reset)
         return json_response(request, {"tags": dict(tags)})

@@ -1,18 +1,17 @@
 """This node's tags. A change made at runtime is stored, and lasts until the configuration changes that tag.
 
-Deleting a tag normally removes it, even if the configuration sets it, as Serf's clients and embedding programs expect.
-An operator who deletes a value that differs from the configured one wants to undo that change, so Shoal's own route
-returns such a tag to its configured value instead (`restore_configured`). Only the values count, not who set them.
-Otherwise a script that deletes a configured tag and sets it again could not delete it the next time.
+A deletion is such a change too: it hides a configured tag. A reset discards the change, so that the tag has its
+configured value again, or none if the configuration does not set it.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 
 import trio
 
 from shoal.node.config.parse import check_tag_count
 from shoal.node.storage.state import State
 from shoal.node.transport.driver import Driver
+from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
 
 RESERVED_TAGS = frozenset({"region", "dc"})
@@ -38,30 +37,26 @@ class Tags:
         """Return the tags, except the reserved ones."""
         return {k: v for k, v in self._driver.engine.local.profile.tags.items() if k not in RESERVED_TAGS}
 
-    async def change(self, changed: dict[str, str], deleted: Sequence[str], *, restore_configured: bool) -> None:
-        """Set and delete tags."""
-        for key in (*changed, *deleted):
+    async def change(self, changed: dict[str, str], deleted: Sequence[str], reset: Set[str]) -> None:
+        """Set, delete and reset tags."""
+        for key in (*changed, *deleted, *reset):
             if key in RESERVED_TAGS:
                 flag = "--region" if key == "region" else "--datacenter"
                 raise InvalidRequest(f"the tag {key!r} can only be set with {flag}")
+        if both := reset & {*changed, *deleted}:
+            raise InvalidRequest(f"cannot both reset the tag {quote(min(both))} and set or delete it")
         async with self._record_lock:
-            restored = self._find_overridden(deleted) if restore_configured else {}
-            deleted = [key for key in deleted if key not in restored]
-            publish = self._prepare(restored | changed, tuple(deleted))
+            configured = self._state.configured_tags if self._prepared is None else self._prepared
+            restored = {key: value for key, value in configured.items() if key in reset}
+            unconfigured = sorted(reset - restored.keys())
+            publish = self._prepare(restored | changed, (*deleted, *unconfigured))
             # Of the deletions that the stored configuration does not need, only the latest are kept.
             # Those that hide a prepared tag are repeated, so that they stay among the latest.
-            current = self.current()
-            hidden = [key for key in self._prepared or () if key in deleted or key not in current]
+            visible = (self.current().keys() - set(deleted)) | reset
+            hidden = [key for key in self._prepared or () if key not in visible]
             unrelated = [key for key in deleted if key not in hidden]
-            await self._state.save_tags(changed, [*unrelated, *hidden], restored)
+            await self._state.save_tags(changed, [*unrelated, *hidden], reset)
             publish()
-
-    def _find_overridden(self, keys: Sequence[str]) -> dict[str, str]:
-        """Return the configured values of those tags that currently have a different value."""
-        configured = self._state.configured_tags if self._prepared is None else self._prepared
-        current = self.current()
-        shared = configured.keys() & current.keys()
-        return {key: configured[key] for key in keys if key in shared and current[key] != configured[key]}
 
     def prepare_reload(self, configured: Mapping[str, str], *, is_reload: bool) -> Callable[[], None]:
         """Validate newly configured tags, and return a function that applies them."""

@@ -1,6 +1,7 @@
 """Commands for the agent's configuration: config check, config show, config import, reload."""
 
 import os
+import shlex
 import sys
 from collections.abc import Mapping
 from contextlib import nullcontext, suppress
@@ -264,4 +265,5 @@ def reload(session: Session) -> None:
     if restart:
         print_text(escape(f"restart the agent to apply: {', '.join(restart)}"))
     for key, value in response.get("overridden_tags", {}).items():
-        print_text(escape(f"tags.{key}: the configured value {value!r} is overridden; see `shoal tags --help`"))
+        command = f"shoal tags --reset {shlex.quote(key)}"
+        print_text(escape(f"tags.{key}: the configured value {value!r} is overridden; `{command}` restores it"))

@@ -132,26 +132,24 @@ def _look_up(response: MembersAnswer, node: str) -> tuple[str, str, str]:
 @click.command()
 @click.option("--set", "changed", metavar="K=V", type=TagParam(), multiple=True, help="Set a tag. Repeatable.")
 @click.option("--delete", "deleted", metavar="K", multiple=True, help="Delete a tag. Repeatable.")
+@click.option("--reset", metavar="K", multiple=True, help="Return a tag to its configured value. Repeatable.")
 @agent_command
-def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...]) -> None:
+def tags(
+    session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[str, ...], reset: tuple[str, ...]
+) -> None:
     """Show or change the agent's tags. Changes are gossiped to all members and survive a restart.
 
-    A change overrides the configuration until that tag's configured value changes. If a configured tag has another
-    value, --delete returns it to the configured one. If it has the configured value, --delete hides it until you set it
-    again. So a second --delete hides the tag: in a script that may run twice, --set the configured value instead.
+    --set and --delete override the configuration until that tag's configured value changes. --reset undoes them: the
+    tag gets its configured value again, or is removed if it has none.
 
     \b
     Examples:
       shoal tags
       shoal tags --set role=web --set rack=b2 --delete draining
+      shoal tags --reset role
     """
-    if changed or deleted:
-        keys = [key for text in deleted for key in split_items(text)]
-        current = session.client.set_tags(dict(changed), keys)["tags"]
-        for key in sorted(current.keys() & set(keys)):
-            print_text(
-                f"shoal: the tag {key!r} has its configured value again: delete it once more to hide it", err=True
-            )
+    if changed or deleted or reset:
+        current = session.client.set_tags(dict(changed), _split_keys(deleted), reset=_split_keys(reset))["tags"]
     else:
         current = _local_row(session)["tags"]
     if session.as_json:
@@ -160,6 +158,10 @@ def tags(session: Session, changed: tuple[tuple[str, str], ...], deleted: tuple[
         print_pairs(sorted(current.items()))
     else:
         print_text("shoal: the agent has no tags", err=True)
+
+
+def _split_keys(texts: tuple[str, ...]) -> list[str]:
+    return [key for text in texts for key in split_items(text)]
 
 
 def _local_row(session: Session) -> MemberAnswer:

@@ -212,11 +212,13 @@ async def test_tags_are_set_and_deleted_in_one_request() -> None:
     assert view.node.tags() == {"zone": "b"}
 
 
-async def test_deleting_an_override_returns_to_the_configured_value() -> None:
+async def test_delete_removes_an_override_and_reset_returns_to_the_configured_value() -> None:
     view = MemoryNode()
     view.node.prepare_tags({"role": "web"})()
     await view.node.set_tags({"role": "db"})
     answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, b'{"delete": ["role"]}')
+    assert answer.json == {"tags": {}}
+    answer = await fetch(view, "PUT", "/v1/cluster/tags", ADMIN, b'{"reset": ["role"]}')
     assert answer.json == {"tags": {"role": "web"}}
 
 

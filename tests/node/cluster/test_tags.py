@@ -1,13 +1,15 @@
 """A runtime change to a tag lasts until the configuration changes that tag."""
 
+import json
+
 import pytest
 
-from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 from shoal.node.startup import open_node
 from shoal.node.storage.backup import restore_backup, write_backup
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.store import Store
+from shoal.protocol.error import InvalidRequest
 from tests.api.memory_node import MemoryNode
 
 
@@ -81,31 +83,51 @@ async def test_deletions_that_an_earlier_release_accumulated_are_dropped(tmp_pat
         assert (directory / DATABASE_NAME).stat().st_size < 200_000
 
 
-async def test_deleting_an_override_returns_to_the_configured_value(tmp_path):
-    """The overrides are stored as by an earlier release. A tag without one is hidden, and stays so."""
-    configured = {"role": "web", "same": "1", "plain": "1", "hidden": "1"}
-    with Store.open(tmp_path) as store:
+CONFIGURED = {"role": "web", "same": "1", "plain": "1", "hidden": "1"}
+
+
+async def store_overrides(directory):
+    """Store runtime changes as 0.12.0 does."""
+    with Store.open(directory) as store:
+        store.put_meta("configured_tags", json.dumps(CONFIGURED).encode())
         await store.wait_saved(store.put_tag_changes({"role": "db", "same": "1", "hidden": None, "own": "1"}))
-    async with start(tmp_path, **configured) as node:
-        tags = await Facade(node).cluster.set_tags({}, [*configured, "own"], restore_configured=True)
-        assert tags == {"role": "web"}
-    async with start(tmp_path, **configured) as node:
-        assert node.tags() == tags
-        assert await Facade(node).cluster.set_tags({}, ["role"], restore_configured=True) == {}
 
 
-async def test_configured_tag_can_be_deleted_and_set_again_repeatedly(tmp_path):
-    """A script drains the node in this way. The configured value is no override, whoever set it."""
-    async with start(tmp_path, ready="yes") as node:
-        cluster = Facade(node).cluster
+@pytest.mark.parametrize(("verb", "expected"), [("deleted", {}), ("reset", CONFIGURED)])
+async def test_deletion_and_reset_can_be_repeated_and_survive_reloads_and_restarts(tmp_path, verb, expected):
+    await store_overrides(tmp_path)
+    async with start(tmp_path, **CONFIGURED) as node:
         for _ in range(2):
-            assert await cluster.set_tags({}, ["ready"], restore_configured=True) == {}
-            for _ in range(2):
-                assert await cluster.set_tags({"ready": "yes"}, [], restore_configured=True) == {"ready": "yes"}
+            assert await node.set_tags(**{verb: [*CONFIGURED, "own", "unknown"]}) == expected
+            node.prepare_tags(CONFIGURED, is_reload=True)()
+            assert node.tags() == expected
+    async with start(tmp_path, **CONFIGURED) as node:
+        assert node.tags() == expected
 
 
-async def test_deleting_an_override_returns_to_a_prepared_value(tmp_path):
+async def test_reset_returns_to_a_reloaded_value_and_leaves_other_changes(tmp_path):
+    reloaded = {"role": "api", "rack": "a"}
     async with start(tmp_path, role="web") as node:
-        node.prepare_tags({"role": "api"})()
-        await node.set_tags({"role": "db"})
-        assert await Facade(node).cluster.set_tags({}, ["role"], restore_configured=True) == {"role": "api"}
+        node.prepare_tags(reloaded, is_reload=True)()
+        await node.set_tags({"own": "1"}, ["role", "rack"])
+        assert await node.set_tags(reset="role") == {"role": "api", "own": "1"}
+    async with start(tmp_path, **reloaded) as node:
+        assert node.tags() == {"role": "api", "own": "1"}
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"reset": ["dc"]},
+        {"reset": ["role"], "deleted": ["role"]},
+        {"reset": ["role"], "changed": {"role": "db"}},
+        {"reset": ["role"], "changed": {f"k{number}": "" for number in range(30)}},
+    ],
+)
+async def test_invalid_reset_changes_nothing(change):
+    view = MemoryNode(1)
+    view.node.prepare_tags({"role": "web"})()
+    before = await view.node.set_tags(deleted=list(view.node.tags()))
+    with pytest.raises(InvalidRequest):
+        await view.node.set_tags(**change)
+    assert (view.node.tags(), view.store.load_own().tag_changes["role"]) == (before, None)

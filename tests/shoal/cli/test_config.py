@@ -225,7 +225,9 @@ def test_reload_prints_changes_pending_restarts_and_errors(agent: FakeAgent, run
     assert run("reload", "--http", agent.url).stdout == "nothing changed\n"
 
     agent.answer("POST /v1/cluster/reload", {"changes": [], "restart": [], "overridden_tags": {"role": "web"}})
-    assert "tags.role: the configured value 'web' is overridden" in run("reload", "--http", agent.url).stdout
+    printed = run("reload", "--http", agent.url).stdout
+    assert "tags.role: the configured value 'web' is overridden" in printed
+    assert "`shoal tags --reset role`" in printed
 
     agent.answer("POST /v1/cluster/reload", {"error": "bind is wrong", "code": "CONFIGURATION_REFUSED"}, 422)
     result = run("reload", "--http", agent.url)
