@@ -126,6 +126,8 @@ class ConsulInstanceBody(ConsulTenancyBody, total=False):
     """Ignored with a warning."""
     ProxyDestination: str
     """Ignored with a warning."""
+    AI: dict[str, Any]
+    """Ignored with a warning."""
     Connect: ConsulConnectBody
     """Ignored with a warning: there is no service mesh."""
     SocketPath: str

@@ -5,16 +5,11 @@ would keep passing after it has died. An unknown key is therefore an error, unle
 """
 
 from collections.abc import Iterable
-from string import punctuation
 
 from shoal.node.runtime.suggestion import WORD_LENGTH_MAX, find_typo, suggest
+from shoal.protocol.catalog.fields import is_comment
 from shoal.protocol.catalog.text import quote
 from shoal.protocol.error import InvalidRequest
-
-
-def is_comment(key: str) -> bool:
-    """Return whether a key begins with punctuation, like "#port", "//" and "_comment". JSON has no other comments."""
-    return key.startswith(tuple(punctuation))
 
 
 def reject_unknown_key(key: str, known: Iterable[str], what: str = "field") -> None:

@@ -2,11 +2,19 @@
 
 import json
 import threading
+from pathlib import Path
 
 import pytest
 
+from shoal.api.facade import Facade
+from shoal.embedding import registration as embedded
 from shoal.node.config.definition_rules import WARNINGS_MAX
+from shoal.node.config.definitions import DefinitionReader
+from shoal.node.config.parse import ConfigError
 from shoal.protocol.catalog import registration
+from shoal.protocol.catalog.definition import CheckDefinition
+from shoal.protocol.catalog.fields import Fields
+from shoal.protocol.error import InvalidRequest
 from tests.api.http_client import ADMIN, fetch, fetch_consul
 from tests.api.memory_node import MemoryNode
 
@@ -41,6 +49,80 @@ async def test_checks_are_counted_before_they_are_read():
     response = await register({"name": "web", "checks": [{"intervl": "1s"}] * 5_000})
     assert response.status == 400
     assert b"checks has too many objects: 5000" in response.body
+
+
+@pytest.fixture
+def reads(monkeypatch):
+    """Record each field that is read from a definition."""
+    names = []
+    get = Fields._get
+    monkeypatch.setattr(Fields, "_get", lambda self, name, default: names.append(name) or get(self, name, default))
+    return names
+
+
+TTL = {"ttl": "1m"}
+FEW_READS = 50
+MANY_CHECKS = [{"name": f"s{number}", "checks": [TTL] * 35} for number in range(1_200)]
+
+
+async def test_checks_of_all_services_are_counted_before_they_are_read(reads):
+    response = await register(MANY_CHECKS)
+    assert (response.status, reads) == (400, [])
+    assert b"42000 checks (the limit is 4096)" in response.body
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({"services": MANY_CHECKS}, "42001 checks"),
+        ({"service": [{"name": "a"}] * 2_000, "services": [{"name": "b"}] * 48}, "2049 services"),
+        ({"service": {"name": "a", "Check": TTL}, "checks": [TTL] * 4_095}, "4097 checks"),
+    ],
+)
+def test_definitions_of_all_files_are_counted_before_they_are_read(reads, values, message):
+    reader = DefinitionReader()
+    reader.read(Path("first.json"), {"service": {"name": "first", "check": TTL}})
+    reads.clear()
+    with pytest.raises(ConfigError, match=message):
+        reader.read(Path("second.json"), values)
+    assert reads == []
+
+
+@pytest.mark.parametrize("interface", ["consul", "file", "python"])
+@pytest.mark.parametrize(
+    ("fields", "limit"),
+    [
+        ({"tags": ["a"] * 513}, 512),
+        ({"required_tags": ["a"] * 17}, 16),
+        ({"meta": {f"k{number}": "" for number in range(65)}}, 64),
+        ({"tagged_addresses": {f"k{number}": {} for number in range(17)}}, 16),
+        ({"checks": [TTL] * 4_096, "check": TTL}, 4_096),
+    ],
+)
+async def test_lists_of_a_service_are_counted_before_its_checks_are_read(reads, interface, fields, limit):
+    service = {"name": "web", "checks": [TTL] * 100} | fields
+    if interface == "consul":
+        response = await fetch_consul(MemoryNode(), "PUT", "/v1/agent/service/register", service, ADMIN)
+        assert (response.status, str(limit) in response.text) == (400, True)
+    elif interface == "file":
+        with pytest.raises(ConfigError, match=str(limit)):
+            DefinitionReader().read(Path("web.json"), {"service": service})
+    else:
+        with pytest.raises(InvalidRequest, match=str(limit)):
+            await embedded.register(Facade(MemoryNode().node), "web", 0, service)
+    assert len(reads) < FEW_READS
+
+
+async def test_typed_checks_are_counted_before_they_are_validated():
+    with pytest.raises(InvalidRequest, match="4097 checks"):
+        await embedded.register(Facade(MemoryNode().node), "web", 0, {"checks": [CheckDefinition()] * 4_097})
+
+
+async def test_lists_at_their_limits_are_accepted():
+    addresses = {f"k{number}": {} for number in range(16)} | {"#": "a comment does not count"}
+    meta = {f"k{number}": "" for number in range(64)}
+    service = {"name": "web", "tags": ["a"] * 512, "required_tags": ["a"] * 16, "meta": meta}
+    assert (await register([service | {"tagged_addresses": addresses}])).status == 200
 
 
 async def test_an_error_quotes_only_the_start_of_a_long_key():

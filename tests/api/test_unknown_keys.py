@@ -1,9 +1,11 @@
 """A key that no client of Consul sends is an error, because it may be a check that would be dropped."""
 
 import json
+from pathlib import Path
 
 import pytest
 
+from shoal.node.config.definitions import DefinitionReader
 from tests.api.http_client import ADMIN, fetch, fetch_consul
 from tests.api.memory_node import MemoryNode
 
@@ -18,6 +20,7 @@ NODE_ID = "40e4a748-2192-161a-0510-9bf59fe950b5"
 DB = {"Service": "db", "Port": 5432}
 FAILING = {"Name": "up", "ServiceID": "db", "Status": "critical"}
 LOCALITY = {"Locality": {"Region": "eu", "Zone": "a"}}
+AI = {"AI": {"Role": "mcp-server", "MCPServer": {"Path": "/mcp"}}}
 
 
 async def put(node, path, body):
@@ -45,6 +48,12 @@ async def get(node, path):
         (CATALOG, NODE | {"Service": DB | {"Check": FAILING}}, "Check"),
         (CATALOG, NODE | {"Service": DB, "Check": FAILING | HTTP}, "HTTP"),
         (CATALOG, NODE | {"Service": DB, "Check": FAILING | {"Definition": {"URL": "http://h/"}}}, "URL"),
+        (CATALOG, NODE | {"ServiceName": "db", "ServicePort": 5432}, "ServiceName"),
+        (CATALOG, NODE | {"ServiceID": "db"}, "ServiceID"),
+        (CATALOG, NODE | {"Service": DB, "ServiceTags": ["primary"]}, "ServiceTags"),
+        (CHECK, {"Name": "up", "ServiceName": "db", **HTTP}, "ServiceName"),
+        (CHECK, {"Name": "up", "Definition": HTTP, **TTL}, "Definition"),
+        (SERVICE, {"Name": "db", "Check": HTTP | {"Definition": {"TCP": "h:1"}}}, "Definition"),
     ],
 )
 async def test_unknown_key_registers_nothing(path, body, key):
@@ -102,6 +111,11 @@ async def test_node_is_deregistered_with_its_own_id_and_that_can_be_repeated():
         (CATALOG, NODE | {"WriteRequest": {"Token": "t"}, "Service": DB | LOCALITY, **LOCALITY}),
         (CATALOG, NODE | {"Check": {"Name": "up", "Definition": {"TCP": "h:1", "IntervalDuration": "10s"}}}),
         (CATALOG, NODE | {"Check": {"Name": "up", "ExposedPort": 1, "Interval": "10s", "Timeout": "1s"}}),
+        (CATALOG, NODE | {"Check": {"Name": "up", "Definition": {"Notes": "x", "Status": "passing"}}}),
+        (CATALOG, NODE | {"Check": {"Name": "up", "Definition": HTTP | {"Notes": "x", "Owner": "ops"}}}),
+        (CATALOG, NODE | {"Service": DB | AI, "ServiceName": "", "ServicePort": 0}),
+        (SERVICE, {"Name": "db", **AI}),
+        (CHECK, {"Name": "up", "Definition": HTTP, **HTTP}),
         (DEREGISTER, NODE | {"WriteRequest": {"Token": "t"}}),
     ],
 )
@@ -125,7 +139,14 @@ async def test_what_a_client_reads_can_be_written_back():
     [entry] = await get(node, "/v1/health/service/db")
     [instance] = await get(node, "/v1/catalog/service/db")
     await put(node, CATALOG, entry["Node"] | {"Service": entry["Service"], "Checks": entry["Checks"]})
-    await put(node, CATALOG, instance)
+    assert (await fetch_consul(node, "PUT", CATALOG, instance, ADMIN)).status == 400
     for body in (entry["Checks"][0], instance, entry["Node"]):
         await put(node, DEREGISTER, body)
     assert await get(node, "/v1/catalog/node/db1") is None
+
+
+def test_file_may_have_the_fields_and_settings_of_current_consul():
+    reader = DefinitionReader()
+    reader.read(Path("consul.json"), {"service": {"name": "db", "ai": AI["AI"]}, "raft_prevote_disabled": True})
+    defined = reader.finish(scripts_enabled=False)
+    assert ([service.name for service in defined.services], len(defined.warnings)) == (["db"], 2)

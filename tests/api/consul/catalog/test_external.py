@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from shoal.protocol.catalog.bounds import TAGGED_ADDRESSES_MAX
 from shoal.protocol.catalog.check import Check, CheckStatus
 from shoal.protocol.catalog.fields import PARTS_MAX
 from shoal.protocol.catalog.service import Service
@@ -47,16 +48,16 @@ async def test_whole_registration_is_read() -> None:
 async def test_objects_are_counted_before_they_are_parsed(path: str) -> None:
     """Parsing 100,000 checks only to reject them would take twenty seconds."""
     addresses = {"TaggedAddresses": {str(number): None for number in range(PARTS_MAX + 1)}}
-    surplus: list[dict[str, Any]] = [
-        {"Checks": [{}] * (PARTS_MAX + 1)},
-        {**addresses, "Service": {"Service": "pg", **addresses}},
+    surplus: list[tuple[dict[str, Any], int]] = [
+        ({"Checks": [{}] * (PARTS_MAX + 1)}, PARTS_MAX),
+        ({**addresses, "Service": {"Service": "pg", **addresses}}, TAGGED_ADDRESSES_MAX),
     ]
-    for more in surplus:
+    for more, limit in surplus:
         view = MemoryNode()
         before = snapshot(view)
         answer = await fetch_consul(view, "PUT", path, {**DB, "Name": "pg", **more})
         assert (answer.status, snapshot(view)) == (400, before)
-        assert answer.text.endswith(f"has too many objects: {PARTS_MAX + 1} (the limit is {PARTS_MAX})")
+        assert answer.text.endswith(f": {PARTS_MAX + 1} (the limit is {limit})")
 
 
 async def test_local_datacenter_needs_no_lookup(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -104,8 +105,11 @@ async def test_malformed_registration_is_rejected_with_the_consul_message(body: 
 async def test_write_for_a_member_is_rejected_with_an_alternative() -> None:
     view = MemoryNode()
     before = snapshot(view)
-    for path, verb in ((REGISTER, "register"), (DEREGISTER, "deregister")):
-        answer = await fetch_consul(view, "PUT", path, {"Node": "n2", "Address": "10.0.0.2", "ServiceID": "web"})
+    for path, verb, service in (
+        (REGISTER, "register", {"Service": {"Service": "web"}}),
+        (DEREGISTER, "deregister", {"ServiceID": "web"}),
+    ):
+        answer = await fetch_consul(view, "PUT", path, {"Node": "n2", "Address": "10.0.0.2", **service})
         assert (answer.status, snapshot(view)) == (400, before)
         assert "each member signs its own catalog entries" in answer.text
         assert f"PUT /v1/agent/service/{verb}" in answer.text
