@@ -64,7 +64,7 @@ class CheckResults:
         self._supervisor = supervisor
         self._on_new_reason = on_new_reason
         self._ttls = Timers()
-        self._runner = CheckRunner(self._handle_result, rng, perform, aliases, supervisor)
+        self._runner = CheckRunner(self._handle_result, rng, perform, aliases, supervisor, self._is_critical)
         self.change_count = 0
         """How often the status or output of a check has changed."""
 
@@ -148,6 +148,9 @@ class CheckResults:
     async def save_reports(self, reports: Iterable[Report]) -> None:
         """Store reports as `CheckStates.save` does. Raises StoreError if the write fails."""
         await self._states.save(reports)
+
+    def _is_critical(self, id: str) -> bool:
+        return self._inventory.checks[id].check.status is CheckStatus.CRITICAL
 
     def _handle_result(self, id: str, result: CheckResult) -> None:
         self._set_state(self._inventory.checks[id], result)
