@@ -24,6 +24,17 @@ REAP_MAX_S = 5.0
 POLL_S = 0.02
 """How often to ask whether a program has exited, if the kernel cannot report it."""
 
+SYSTEMD_VARIABLES = frozenset({
+    *("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "FDSTORE"),
+    *("LISTEN_PID", "LISTEN_PIDFDID", "LISTEN_FDS", "LISTEN_FDNAMES"),
+    *("MEMORY_PRESSURE_WATCH", "MEMORY_PRESSURE_WRITE", "SYSTEMD_EXEC_PID", "JOURNAL_STREAM"),
+})  # fmt: skip
+"""What systemd addresses to a service's main process. With these, `systemctl` would report its exit as the agent's.
+
+They are named in full, because an operator may set LISTEN_PORT for a script. Variables that describe the whole unit,
+such as CREDENTIALS_DIRECTORY, are inherited.
+"""
+
 Reader = Callable[[trio.abc.ReceiveStream], Awaitable[None]]
 
 
@@ -54,18 +65,20 @@ async def run_program(
 ) -> int | None:
     """Return a program's exit code, or None if it timed out. Without `read_errors`, stderr is part of the output.
 
-    If the program is killed, `killed` records its processes.
+    The program gets `environ`, by default this process's, without `SYSTEMD_VARIABLES`. If it is killed, `killed`
+    records its processes.
 
     Raises:
         OSError: it could not be started.
         ValueError: an argument or a variable contains a NUL.
     """
+    variables = os.environ if environ is None else environ
     process = await _start(
         args,
         stdin=subprocess.PIPE if stdin else subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE if read_errors else subprocess.STDOUT,
-        env=environ,
+        env={name: value for name, value in variables.items() if name not in SYSTEMD_VARIABLES},
     )
     timeout = trio.move_on_after(timeout_s)
     try:

@@ -12,10 +12,8 @@ from shoal.node.events.event import CheckChange, ServiceChange
 
 MEMBER_IDS_MAX = 4_096
 """Linux does not start a program with a variable above 128 KiB, so a longer list is left out."""
-_WITHHELD = re.compile(
-    r"SHOAL_(TOKEN|EVENT_.*|SELF_.*)|SERF_(TAG_.*|USER_(EVENT|LTIME)|QUERY_(NAME|LTIME))|NOTIFY_SOCKET|WATCHDOG_(PID|USEC)"
-)
-"""Not inherited: secrets (SHOAL_EVENT_HANDLERS may hold URLs), another event's data, and the link to systemd."""
+_WITHHELD = re.compile(r"SHOAL_(TOKEN|EVENT_.*|SELF_.*)|SERF_(TAG_.*|USER_(EVENT|LTIME)|QUERY_(NAME|LTIME))")
+"""Not inherited: secrets (SHOAL_EVENT_HANDLERS may hold URLs), and another event's data."""
 
 
 def environment(event: HandlerEvent, origin: Origin, inherited: Mapping[str, str]) -> dict[str, str]:
