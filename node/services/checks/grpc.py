@@ -11,36 +11,21 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
-import h2.config
-import h2.connection
-import h2.errors
-import h2.events
-import h2.exceptions
 import trio
 
-from shoal.node.runtime.scheduler import yield_if_busy
 from shoal.node.services.checks.result import CheckResult, critical, timeout_of
 from shoal.node.transport.http.dial import DialError, dial, reason_of, split_address
+from shoal.node.transport.http.http2 import Http2Client
 from shoal.node.transport.http.proxy import find_proxy
-from shoal.node.transport.http.response_head import HttpError
-from shoal.node.transport.http.throttle import READ_SIZE, RECEIVED_MAX, ReadThrottle
+from shoal.node.transport.http.response_head import HttpError, Unprocessed
 from shoal.node.transport.http.tls import HTTP2, SYSTEM_TLS, ClientTls, wrap_tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.url_mask import mask_url
 
-SLICE_SIZE: Final = 256
-"""Bytes passed to h2 without yielding: after many settings, a single 9-byte frame can cost it a millisecond."""
-EVENTS_MAX: Final = 256
-"""HTTP/2 events per call. A normal response has about eight."""
-
-FRAME_HEAD_SIZE: Final = 9
-"""The payload size (3 bytes), type, flags and stream ID (4 bytes) of an HTTP/2 frame."""
-GOAWAY: Final = 7
-"""A frame type. The payload starts with the ID of the last stream that the server will process."""
-
 METHOD_PATH: Final = "/grpc.health.v1.Health/Check"
 CONTENT_TYPE: Final = "application/grpc"
+HEADERS: Final = (("content-type", CONTENT_TYPE), ("te", "trailers"), ("user-agent", "Consul Health Check"))
 
 PREFIX_SIZE: Final = 5
 """The prefix of a message: a compression flag (1 byte) and its size (4 bytes, big-endian)."""
@@ -71,10 +56,6 @@ class CallFailed(Exception):
         self.reason = f"rpc error: code = {known_code}" + (f" desc = {summary}" if summary else "")
 
 
-class _Unprocessed(CallFailed):
-    """The server turned the call away before processing it, so it is safe to retry."""
-
-
 async def check_grpc(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -> CheckResult:
     """Check the health of a server, or of the service named after a slash."""
     target = definition.grpc
@@ -83,10 +64,12 @@ async def check_grpc(definition: CheckDefinition, tls: ClientTls = SYSTEM_TLS) -
         with trio.fail_after(timeout_of(definition)):
             try:
                 status = await _call(definition, address, service, tls)
-            except _Unprocessed:  # gRPC clients retry this once, on a new connection
+            except Unprocessed:  # gRPC clients retry this once, on a new connection
                 status = await _call(definition, address, service, tls)
     except trio.TooSlowError:
         return critical(str(CallFailed("DeadlineExceeded", "context deadline exceeded")))
+    except HttpError as error:
+        return critical(str(CallFailed("Unavailable", str(error))))
     except CallFailed as error:
         return CheckResult(CheckStatus.CRITICAL, str(error), error.reason)
     if status != SERVING:
@@ -99,10 +82,15 @@ async def _call(definition: CheckDefinition, address: str, service: str, tls: Cl
     if definition.grpc_use_tls:
         scheme, authority = "https", definition.tls_server_name or address
     stream = await _connect(definition, address, tls)
+    client = Http2Client(stream)
+    body = bytearray()
     try:
-        return await _Call(scheme, authority, service).run(stream)
+        await client.request("POST", scheme, authority, METHOD_PATH, HEADERS, encode_request(service))
+        await client.read_to_end(body.extend)
     finally:
         await trio.aclose_forcefully(stream)
+    _check_success({name.decode("latin-1"): value.decode("latin-1") for name, value in client.fields})
+    return decode_response(bytes(body))
 
 
 async def _connect(definition: CheckDefinition, address: str, tls: ClientTls) -> trio.abc.Stream:
@@ -125,122 +113,18 @@ async def _connect(definition: CheckDefinition, address: str, tls: ClientTls) ->
         raise CallFailed("Unavailable", why, error.summary if isinstance(error, HttpError) else None) from None
 
 
-class _Call:
-    """One health call over HTTP/2."""
-
-    def __init__(self, scheme: str, authority: str, service: str) -> None:
-        self._connection = h2.connection.H2Connection(h2.config.H2Configuration(validate_inbound_headers=False))
-        self._connection.decoder.max_header_list_size = RECEIVED_MAX
-        self._connection.initiate_connection()
-        self._id = self._connection.get_next_available_stream_id()
-        headers = (
-            (":method", "POST"),
-            (":scheme", scheme),
-            (":path", METHOD_PATH),
-            (":authority", authority),
-            ("content-type", CONTENT_TYPE),
-            ("te", "trailers"),
-            ("user-agent", "Consul Health Check"),
-        )
-        self._connection.send_headers(self._id, headers)
-        self._connection.send_data(self._id, encode_request(service), end_stream=True)
-        self._headers: dict[str, str] = {}
-        """Headers and trailers."""
-        self._body = b""
-        self._event_count = 0
-        self._unparsed = bytearray()
-        """The start of a frame whose end has not arrived."""
-
-    async def run(self, stream: trio.abc.Stream) -> int:
-        """Send the request and return the serving status.
-
-        Raises:
-            CallFailed: the server rejects the call, does not speak gRPC, or hangs up.
-        """
-        received = 0
-        throttle = ReadThrottle()
-        is_complete = False
-        try:
-            while not is_complete:
-                with suppress(trio.BrokenResourceError):  # the server may have responded and closed already
-                    await stream.send_all(self._connection.data_to_send())
-                data = await stream.receive_some(READ_SIZE)
-                await throttle.wait()
-                received += len(data)
-                if not data or received > RECEIVED_MAX:
-                    raise CallFailed("Unavailable", "transport is closing" if not data else "the response is too long")
-                is_complete = await self._feed(bytes(data))
-        except h2.exceptions.ProtocolError, trio.BrokenResourceError:
-            raise CallFailed("Unavailable", "connection closed") from None
-        return self._read_response()
-
-    async def _feed(self, data: bytes) -> bool:
-        """Pass received bytes to h2 in slices, and return whether the response is complete."""
-        for begin in range(0, len(data), SLICE_SIZE):
-            await yield_if_busy()
-            for frame in self._split_frames(data[begin : begin + SLICE_SIZE]):
-                if frame[3] == GOAWAY:
-                    self._handle_goaway(frame[FRAME_HEAD_SIZE:])
-                    continue
-                for event in self._connection.receive_data(frame):
-                    self._event_count += 1
-                    if self._handle_event(event):
-                        return True
-            if self._event_count > EVENTS_MAX:
-                raise CallFailed("Unavailable", "the response is too long")
-        return False
-
-    def _split_frames(self, data: bytes) -> Iterator[bytes]:
-        """Yield the frames that these bytes complete."""
-        self._unparsed += data
-        while len(self._unparsed) >= FRAME_HEAD_SIZE:
-            size = int.from_bytes(self._unparsed[:3], "big")
-            if size > self._connection.max_inbound_frame_size:
-                raise CallFailed("Unavailable", "connection closed")
-            if len(self._unparsed) < FRAME_HEAD_SIZE + size:
-                return
-            yield bytes(self._unparsed[: FRAME_HEAD_SIZE + size])
-            del self._unparsed[: FRAME_HEAD_SIZE + size]
-
-    def _handle_goaway(self, payload: bytes) -> None:
-        """Keep waiting if the server will still finish this call (RFC 9113, section 6.8).
-
-        h2 never sees the frame: it would treat the connection as closed, and reject the rest of the response.
-        """
-        if int.from_bytes(payload[:4], "big") & 0x7FFF_FFFF < self._id:
-            raise _Unprocessed("Unavailable", "the connection is draining")
-
-    def _handle_event(self, event: h2.events.Event) -> bool:
-        """Handle an HTTP/2 event, and return whether the response is complete."""
-        if getattr(event, "stream_id", self._id) != self._id:  # a pushed stream or the connection itself
-            return False
-        match event:
-            case h2.events.ResponseReceived(headers=headers) | h2.events.TrailersReceived(headers=headers):
-                for name, value in headers:
-                    self._headers[bytes(name).decode("latin-1")] = bytes(value).decode("latin-1")
-            case h2.events.DataReceived(data=data, flow_controlled_length=size):
-                self._body += data
-                self._connection.acknowledge_received_data(size, self._id)
-            case h2.events.StreamReset(error_code=h2.errors.ErrorCodes.REFUSED_STREAM):
-                raise _Unprocessed("Unavailable", "stream terminated by RST_STREAM with error code: REFUSED_STREAM")
-            case h2.events.StreamReset():
-                raise CallFailed("Unavailable", "transport is closing")
-            case h2.events.StreamEnded():
-                return True
-        return False
-
-    def _read_response(self) -> int:
-        status = self._headers.get(":status", "")
-        kind = self._headers.get("content-type", "")
-        if status != "200" or not kind.startswith(CONTENT_TYPE):
-            description = f"{status} with the content type {kind!r} is not a gRPC response"
-            raise CallFailed("Unknown", description, summary="not a gRPC response")
-        code = self._headers.get("grpc-status", "")
-        if code != "0":
-            numbers = list(map(str, range(len(CODES))))
-            name = CODES[numbers.index(code)] if code in numbers else f"Code({code})"
-            raise CallFailed(name, unquote(self._headers.get("grpc-message", "")), summary="")
-        return decode_response(self._body)
+def _check_success(fields: dict[str, str]) -> None:
+    """Raise CallFailed unless the headers and trailers are those of a successful call."""
+    status = fields.get(":status", "")
+    kind = fields.get("content-type", "")
+    if status != "200" or not kind.startswith(CONTENT_TYPE):
+        description = f"{status} with the content type {kind!r} is not a gRPC response"
+        raise CallFailed("Unknown", description, summary="not a gRPC response")
+    code = fields.get("grpc-status", "")
+    if code != "0":
+        numbers = list(map(str, range(len(CODES))))
+        name = CODES[numbers.index(code)] if code in numbers else f"Code({code})"
+        raise CallFailed(name, unquote(fields.get("grpc-message", "")), summary="")
 
 
 def encode_request(service: str) -> bytes:

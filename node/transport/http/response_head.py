@@ -7,6 +7,7 @@ parser works line by line and keeps only the headers that checks and webhooks ne
 """
 
 import re
+from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Final, Self
 
@@ -41,6 +42,10 @@ class HttpError(Exception):
         return cls(f"{summary} {quoted}", summary)
 
 
+class Unprocessed(HttpError):
+    """An HTTP/2 server turned the request away before processing it, so it is safe to retry."""
+
+
 def describe_status(status: int) -> str:
     """Return a status with its standard phrase, if it has one, as in `HTTP 401 Unauthorized`."""
     try:
@@ -66,6 +71,24 @@ class ResponseHead:
         self._last: list[bytes] | None = None
         """The values of the previous header, which a folded line continues; None before the first header."""
 
+    @classmethod
+    def from_fields(cls, fields: Sequence[tuple[bytes, bytes]]) -> Self:
+        """Return the head of an HTTP/2 response. That has no reason phrase, so it gets the standard one, as in Go.
+
+        Raises:
+            HttpError: the status is missing or malformed.
+        """
+        status = dict(fields).get(b":status", b"")
+        if len(status) != 3 or not status.isdigit():
+            raise HttpError.quoting("malformed status", _quote(status))
+        head = cls()
+        head.status = int(status)
+        head.status_text = describe_status(head.status).removeprefix("HTTP ")
+        head.is_complete = True
+        for kept, values in head._values.items():
+            values += [value[:LINE_SIZE_MAX] for name, value in fields if name == kept][:VALUES_MAX]
+        return head
+
     def feed(self, data: bytes) -> bytes:
         """Parse received bytes, and return those that follow the head. Empty data is the end of the stream.
 
@@ -87,6 +110,8 @@ class ResponseHead:
         if self.is_complete:
             return data[start:]
         self._partial += data[start : start + LINE_SIZE_MAX - len(self._partial)]
+        if self._version is None and self._partial.startswith(b"\0"):  # an HTTP/2 frame, which no newline will end
+            self._parse_status(self._partial)
         return b""
 
     @property

@@ -9,11 +9,11 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from shoal.node.services.checks import grpc
 from shoal.node.services.checks.http import check_http
 from shoal.node.services.checks.runner import perform
-from shoal.node.transport.http import tls
+from shoal.node.transport.http import http2, tls
 from shoal.node.transport.http.fetch import TARGET_SIZE_MAX, _clean_host
+from shoal.node.transport.http.response_head import HttpError
 from shoal.node.transport.http.url import Url
 from tests.node.services.checks.sample import answer_with, definition, serving
 from tests.support.rounds import counting_rounds
@@ -46,21 +46,22 @@ async def test_relative_redirects_do_not_grow_without_a_bound() -> None:
     assert result.status.value == "critical"
 
 
-async def test_grpc_frames_are_throttled_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_http2_frames_are_throttled_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """For each SETTINGS frame, h2 iterates over all the settings that it has received."""
     own, service = memory_stream_pair()
     empty_settings = struct.pack(">3sBBI", bytes(3), 4, 0, 0)
-    await service.send_all(empty_settings * 8 * grpc.EVENTS_MAX)
-    with counting_rounds() as rounds, pytest.raises(grpc.CallFailed, match="response is too long"), trio.fail_after(60):
+    await service.send_all(empty_settings * 8 * http2.EVENTS_MAX)
+    with counting_rounds() as rounds, pytest.raises(HttpError, match="response is too long"), trio.fail_after(60):
 
-        def count(*_: object) -> bool:
+        def count(*arguments: object) -> None:
             rounds.note()
-            return False
+            handle_event(*arguments)
 
-        monkeypatch.setattr(grpc._Call, "_handle_event", count)
-        await grpc._Call("http", "a", "").run(own)
-    assert rounds.most <= grpc.SLICE_SIZE // len(empty_settings) + 1
-    assert rounds.counts.total() < 2 * grpc.EVENTS_MAX
+        handle_event = http2.Http2Client._handle_event
+        monkeypatch.setattr(http2.Http2Client, "_handle_event", count)
+        await http2.Http2Client(own).request("GET", "http", "a", "/", [], b"")
+    assert rounds.most == 1
+    assert rounds.counts.total() < 2 * http2.EVENTS_MAX
 
 
 @pytest.mark.slow
@@ -72,6 +73,7 @@ async def test_tls_handshakes_are_throttled(
     """A service can respond to 128 checks at the same moment, and can choose expensive keys."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(*certificate)
+    context.set_groups("X25519:P-256")  # a system that prefers another group would ask for a second ClientHello
     monkeypatch.setattr(tls.SYSTEM_TLS, "_contexts", {})
     async with serving(answer_with(b""), lambda tcp: trio.SSLStream(tcp, context, server_side=True)) as server:
         address = f"127.0.0.1:{server.port}"
@@ -84,7 +86,7 @@ async def test_tls_handshakes_are_throttled(
                 if (content, message) in HELLOS:
                     rounds.note()
 
-            (own,) = tls.SYSTEM_TLS._contexts.values()
+            own, *_ = tls.SYSTEM_TLS._contexts.values()  # the first connection's
             own._msg_callback = count  # type: ignore[attr-defined]
             async with trio.open_nursery() as nursery:
                 for _ in range(CHECKS):

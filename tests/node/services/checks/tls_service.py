@@ -19,6 +19,7 @@ class TlsService:
     """The port of a service, and what it saw in each handshake."""
 
     kind: str
+    context: ssl.SSLContext
     port: int = 0
     server_names: list[str | None] = field(default_factory=list)
     clients: list[str] = field(default_factory=list)
@@ -35,9 +36,10 @@ class TlsService:
 @asynccontextmanager
 async def serving_tls(kind: str, files: tuple[Path, Path], client_ca: Path | None = None) -> AsyncIterator[TlsService]:
     """Serve a certificate on loopback. With `client_ca`, require a client certificate."""
-    service = TlsService(kind)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    service = TlsService(kind, context)
     context.load_cert_chain(*files)
+    context.set_groups("X25519:P-256")  # a system that prefers another group would ask for a second ClientHello
     context.sni_callback = lambda _socket, name, _context: service.server_names.append(name)
     if kind == "tcp":  # in TLS 1.3, the client's handshake ends before the server has checked its certificate
         context.maximum_version = ssl.TLSVersion.TLSv1_2
