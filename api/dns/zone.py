@@ -1,7 +1,8 @@
 """Reads the records for a name and type from the catalog.
 
-A service resolves to the instances that /v1/health/service lists as not critical. The response code depends only on the
-name: one that exists gets NOERROR for every type, with the SOA record if it has no records of that type.
+A service resolves to the instances that /v1/health/service lists as not critical, except that a node in doubt serves
+the former list in place of a remnant (`api.facade.lookup`). The response code depends only on the name: one that exists
+gets NOERROR for every type, with the SOA record if it has no records of that type.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,10 +25,10 @@ from shoal.api.dns.reverse import REVERSE_WATCHES, REVERSE_ZONES, find_pointer
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, TopicWatch
 from shoal.api.facade.failover import FAILOVER_WATCHES
-from shoal.api.facade.lookup import Lookup, filter_offers, state_of
+from shoal.api.facade.lookup import Lookup, filter_offers, restore_remnant, state_of
 from shoal.api.facade.service_health import HealthFilter, Instance
 from shoal.node.runtime.host import wall_time
-from shoal.node.runtime.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps, gather
 from shoal.protocol.address import Address
 from shoal.protocol.catalog.dns import AGENT_SERVICE, GOSSIP_TAG, METRICS_ID
 from shoal.protocol.catalog.read_policy import Api, ReadState, Result, decide
@@ -269,6 +270,8 @@ class Zone:
             endpoints, state = self._fail_over(endpoints, wanted, lookup.sources)
         else:
             state = state_of(self._facade, wanted)
+        if endpoints and (former := (yield from restore_remnant(self._facade, wanted))) is not None:
+            endpoints = yield from gather(map(locate, former.instances))
         if not endpoints:
             return _Found() if (yield from self._is_branch(name)) else None
         is_partial = decide(Api.DNS, Result.ORDINARY, state).is_partial

@@ -20,7 +20,7 @@ from shoal.node.node import Node
 from shoal.node.runtime.scheduler import Steps
 from shoal.node.view.datacenters import datacenter_of
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.catalog.read_policy import ReadState, Result
+from shoal.protocol.catalog.read_policy import ReadState
 from shoal.protocol.datacenter_names import distinct_datacenters
 from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import SILENT
@@ -41,11 +41,6 @@ class Selection(msgspec.Struct, frozen=True):
     """What this node knew of the datacenters that the result depends on."""
     is_local: bool = False
     """Whether a failover lookup began and ended in this node's datacenter."""
-
-    @property
-    def result(self) -> Result:
-        """Which kind of result this is, for a front end that sends all of the instances."""
-        return Result.ORDINARY if self.instances else Result.NOTHING
 
 
 class Choice(msgspec.Struct, frozen=True):

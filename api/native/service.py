@@ -7,11 +7,12 @@ and the others share it.
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Final
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode, CatalogView, TopicWatch, redact_checks
-from shoal.api.facade.lookup import Lookup, as_in_dns, as_registered, find
+from shoal.api.facade.lookup import Lookup, as_in_dns, as_registered, classify, find, restore_remnant
 from shoal.api.facade.response_cache import ResponseCache
 from shoal.api.facade.service_health import (
     HealthFilter,
@@ -219,9 +220,13 @@ def list_instances(request: Request, facade: Facade, lookup: Lookup) -> Steps[Fi
     """Return the instances that a lookup finds."""
     catalog = facade.catalog
     selection = yield from find(facade, lookup)
+    former = (yield from restore_remnant(facade, lookup)) if lookup.is_for_dns else None
+    selection = former or selection
     instances = yield from as_registered(lookup, selection.instances)
-    if not instances:
-        require_servable(request, catalog, Result.NOTHING, selection.state)
+    if former is None:
+        result = yield from classify(facade, lookup, partial(as_registered, lookup), is_empty=not instances)
+        if result is not Result.ORDINARY:
+            require_servable(request, catalog, result, selection.state)
     yield from limit_repeats([one.node_checks for one in instances])
     describe = _weighted_answer if lookup.is_for_dns else instance_answer
     answers = (describe(one, redact_checks(one.checks, request.is_redacted)) for one in instances)

@@ -37,6 +37,8 @@ ALL_CHECKS: Topic = ("checks", "")
 COORDINATES: Topic = ("coordinates", "")
 AVAILABILITY: Topic = ("availability", "")
 """Changes when a node fails or recovers, and when maintenance begins or ends."""
+CRITICAL: Topic = ("critical", "")
+"""Changes when a registered check becomes critical, or stops being so."""
 LINKS: Topic = ("links", "")
 """Changes when another datacenter becomes usable or unusable from this node, or its distance changes."""
 

@@ -158,6 +158,8 @@ class PeerTable:
         """When each AWAITED peer entered that state, the earliest first."""
         self._suspects: set[MemberId] = set()
         """The present peers that are under suspicion."""
+        self.suspicion_generation = 0
+        """Grows whenever a present peer comes under suspicion, or is cleared of it."""
         self._newcomers: set[MemberId] = set()
         """The peers that have appeared since this node last had no peer suspected, awaited or SILENT."""
         self._loss = _Loss()
@@ -265,6 +267,10 @@ class PeerTable:
         """Return for how much longer a lookup may wait for a peer's facts, rather than fail."""
         latest_at = next(reversed(self._awaited_at.values()), -inf)
         return max(0.0, latest_at + RETURN_WAIT_S - now)
+
+    def is_suspected(self, id: MemberId) -> bool:
+        """Return whether a peer is going silent for no known reason."""
+        return id in self._suspects
 
     def is_doubted(self, id: MemberId) -> bool:
         """Return whether a peer is in doubt."""
@@ -388,10 +394,13 @@ class PeerTable:
 
     def set_suspected(self, id: MemberId, *, is_suspected: bool) -> None:
         """Record whether a peer is under suspicion, and so may be part of a loss that is still being detected."""
+        was_suspected = id in self._suspects
         if is_suspected and self.state(id) in PRESENT:
             self._suspects.add(id)
         else:
             self._suspects.discard(id)
+        if was_suspected != (id in self._suspects):
+            self.suspicion_generation += 1
 
     def handle_silence(self, now: float, ids: list[MemberId]) -> None:
         """Handle remembered peers that have not responded since the start."""

@@ -8,8 +8,9 @@ import trio
 
 from shoal.api.facade import Facade
 from shoal.api.facade.catalog import CatalogNode
-from shoal.api.facade.lookup import Lookup, as_registered, find
+from shoal.api.facade.lookup import Lookup, as_registered, classify, find
 from shoal.api.facade.service_health import HealthFilter
+from shoal.api.facade.service_health import Instance as CatalogInstance
 from shoal.embedding.member import Member, convert_member, describe_external
 from shoal.node.arguments import (
     as_text,
@@ -19,7 +20,7 @@ from shoal.node.runtime.scheduler import Steps, gather, run_job
 from shoal.node.view.completeness import CatalogUnavailable
 from shoal.protocol.address import format_host_port
 from shoal.protocol.catalog.check import CheckStatus
-from shoal.protocol.catalog.read_policy import Api, Result, decide
+from shoal.protocol.catalog.read_policy import Api, decide
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.ulid import MemberId, parse_ulid
 
@@ -58,7 +59,7 @@ async def list_instances(
     """Return the instances of a service on live members and external nodes, ordered by the node's name.
 
     Raises:
-        CatalogUnavailable: the node is leaving in order to exit, or is cut off and knows no such instance.
+        CatalogUnavailable: the node is leaving in order to exit, or is cut off and hears from no such instance.
     """
     return await look_up(facade, read_lookup(name, passing, tags, failover))
 
@@ -87,20 +88,24 @@ async def look_up(facade: Facade, lookup: Lookup) -> list[Instance]:
 
 def _find(facade: Facade, lookup: Lookup) -> Steps[list[Instance]]:
     selection = yield from find(facade, lookup)
-    live = yield from gather(selection.instances, lambda one: not one.node.is_failed)
     members: dict[str, Member | None] = {}
     instances = []
-    for one in (yield from as_registered(lookup, live)):
+    for one in (yield from _on_live_nodes(lookup, selection.instances)):
         node = one.node
         if node.member_id not in members:
             members[node.member_id] = _live_member(facade, node)
         if (member := members[node.member_id]) is not None:
             instances.append(Instance(member, one.service.value, one.status, is_external=node.is_external))
         yield
-    result = Result.ORDINARY if instances else Result.NOTHING
+    result = yield from classify(facade, lookup, partial(_on_live_nodes, lookup), is_empty=not instances)
     if reason := decide(Api.NATIVE, result, selection.state).error:
         raise CatalogUnavailable(f"{reason}, so it cannot tell whether {lookup.service!r} has instances")
     return instances
+
+
+def _on_live_nodes(lookup: Lookup, instances: list[CatalogInstance]) -> Steps[list[CatalogInstance]]:
+    live = yield from gather(instances, lambda one: not one.node.is_failed)
+    return (yield from as_registered(lookup, live))
 
 
 def _live_member(facade: Facade, node: CatalogNode) -> Member | None:
@@ -115,7 +120,7 @@ class InstanceWatch(AsyncIterator[list[Instance]]):
     """An async iterator that yields a service's instances at once, and again whenever they differ.
 
     Nothing is buffered: a slow reader skips to the latest list, and a canceled read loses nothing.
-    While the node is cut off, an empty list is withheld.
+    While the node is cut off, an empty list is withheld, and so is one that is shrinking toward it.
     """
 
     def __init__(self, facade: Facade, lookup: Lookup) -> None:

@@ -15,7 +15,7 @@ from shoal.api.consul.answers import (
 )
 from shoal.api.consul.catalog.directory import Directory, node_watches, read_lookup, selection_watches, service_watches
 from shoal.api.consul.catalog.instance_list import InstanceList
-from shoal.api.consul.catalog.listing import Covers, Listing, Plan
+from shoal.api.consul.catalog.listing import Listing, Plan
 from shoal.api.consul.filters import INSTANCE, NODE, NODE_SERVICE
 from shoal.api.consul.handlers import NODE_NAME_MISSING, json_response
 from shoal.api.consul.query_options import read_options
@@ -80,7 +80,7 @@ class CatalogRoutes(Handlers):
             tags = yield from directory.services(keep if options.filter_text else None)
             return JsonObject((name, JsonList(held)) for name, held in (yield from tags.in_order()))
 
-        return Listing(watches, ("services",), build, Covers.ALL_SERVICES, may_be_cached=True), options
+        return Listing(watches, ("services",), build, lists_all_services=True, may_be_cached=True), options
 
     @operation(Scope.SERVICE_READ, SERVICE_TAG, CACHED, *LISTING, answer=Instances, is_discovery=True)
     def service(self, request: Request, name: str) -> Plan:
@@ -91,7 +91,7 @@ class CatalogRoutes(Handlers):
         instances = InstanceList(read_lookup(name, options), options, _instance_shapes, with_checks=False)
         key = ("service", name.lower(), instances.lookup.tags)
         watches = service_watches(name)
-        listing = Listing(watches, key, instances.build, Covers.INSTANCES, may_be_cached=True, instances=instances)
+        listing = Listing(watches, key, instances.build, may_be_cached=True, instances=instances)
         return listing, options
 
     @operation(Scope.NODE_READ, *LISTING, answer=NodeServices, scopes=_node_scopes, is_discovery=True)
@@ -109,7 +109,7 @@ class CatalogRoutes(Handlers):
             return JsonObject.of(ConsulNodeServices, Node=node_shape(node), Services=JsonObject(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("node", name), build, Covers.INSTANCES), options
+        return Listing(watches, ("node", name), build, node=name), options
 
     @operation(Scope.NODE_READ, *LISTING, answer=ConsulNodeServiceList, scopes=_node_scopes, is_discovery=True)
     def node_services(self, request: Request, name: str) -> Plan:
@@ -129,4 +129,4 @@ class CatalogRoutes(Handlers):
             return JsonObject.of(ConsulNodeServiceList, Node=node_shape(node), Services=JsonList(shapes, options.keep))
 
         watches = node_watches(self._facade.catalog, name, options)
-        return Listing(watches, ("node services", name), build, Covers.INSTANCES), options
+        return Listing(watches, ("node services", name), build, node=name), options

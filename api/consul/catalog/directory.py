@@ -18,24 +18,14 @@ from shoal.protocol.catalog.listed import Indexed, ListedCheck
 from shoal.protocol.catalog.registration import OWN_SERVICE
 from shoal.protocol.catalog.service import Service
 
-NodeFilter = Callable[[CatalogNode], bool]
-
 
 class Directory:
     """One datacenter of the catalog, as one request sees it."""
 
-    def __init__(self, facade: Facade, options: Options, only: NodeFilter | None = None) -> None:
-        """`only` hides the other nodes from the lookups of instances, of checks and of a single node."""
+    def __init__(self, facade: Facade, options: Options) -> None:
         self._facade = facade
         self._catalog = facade.catalog
         self._options = options
-        self._only = only
-
-    def _shows(self, node: CatalogNode) -> bool:
-        return self._only is None or self._only(node)
-
-    def _wants(self, node: CatalogNode) -> bool:
-        return self._options.wants(node) and self._shows(node)
 
     def nodes(self) -> Steps[list[CatalogNode]]:
         """Return the nodes, sorted by distance if requested."""
@@ -62,8 +52,8 @@ class Directory:
     def instances(self, lookup: Lookup, *, with_checks: bool) -> Steps[list[Instance]]:
         """Return the instances that a lookup finds on the nodes with the requested metadata."""
         instances = (yield from find(self._facade, lookup, with_checks=with_checks)).instances
-        if self._options.node_meta or self._only is not None:
-            instances = yield from gather(instances, lambda one: self._wants(one.node))
+        if self._options.node_meta:
+            instances = yield from gather(instances, lambda one: self._options.wants(one.node))
         yield from limit_repeats([one.node_checks for one in instances])
         return (yield from self._ordered(instances, lambda one: one.node))
 
@@ -72,7 +62,7 @@ class Directory:
         node = self._catalog.node(name, self._options.datacenter)
         if node is None or node.datacenter.lower() != self._options.datacenter.lower():
             return None
-        return node if self._shows(node) else None
+        return node
 
     def services_of(self, node: CatalogNode) -> list[Indexed[Service]]:
         """Return a node's services, including `consul`."""
@@ -95,7 +85,7 @@ class Directory:
         """Read each node and its checks in the same step, because serfHealth derives from the node's status."""
         found: list[tuple[CatalogNode, list[ListedCheck]]] = []
         for node in nodes:
-            if self._wants(node) and (kept := list(filter(keep, self._catalog.checks_of(node, service)))):
+            if self._options.wants(node) and (kept := list(filter(keep, self._catalog.checks_of(node, service)))):
                 found.append((node, kept))
             yield
         return list(chain.from_iterable(kept for _, kept in (yield from self._ordered(found, itemgetter(0)))))

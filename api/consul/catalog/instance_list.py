@@ -18,7 +18,7 @@ from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.lookup import Lookup
 from shoal.api.facade.service_health import Instance
 from shoal.api.http.encoding import JsonList, encode_list_end, encode_list_entry
-from shoal.node.runtime.scheduler import Steps
+from shoal.node.runtime.scheduler import Steps, gather
 
 NODE_SIZE: Final = 160
 """Approximate bytes of memory for the position of each node, even if none of its instances was selected."""
@@ -56,6 +56,15 @@ class InstanceList(msgspec.Struct, frozen=True):
         """Build the whole list from scratch."""
         instances = yield from directory.instances(self.lookup, with_checks=self.with_checks)
         return JsonList(self.serialize(instances), self.options.keep)
+
+    def narrow(self, instances: list[Instance]) -> Steps[list[Instance]]:
+        """Return the instances that pass `node-meta` and `filter`."""
+        options = self.options
+
+        def is_sent(instance: Instance) -> bool:
+            return options.wants(instance.node) and any(map(options.keep, self.serialize([instance])))
+
+        return gather(instances, is_sent)
 
     def encode(self, catalog: CatalogView, previous: EncodedList) -> Steps[EncodedList | None]:
         """Encode what `build` returns, reusing an earlier result of the same request.

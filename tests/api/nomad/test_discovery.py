@@ -18,6 +18,10 @@ from tests.shoal.agent.catalog_harness import CatalogHarness
 
 CRITICAL = CheckStatus.CRITICAL
 OUTAGES = {
+    "critical check": (
+        lambda harness: harness.put_check(1, "c", CRITICAL, "w"),
+        lambda harness: harness.put_check(1, "c", CheckStatus.PASSING, "w"),
+    ),
     "failure": (lambda h: h.fail(1), lambda h: h.put_member(1, "n2")),
     "node maintenance": (
         lambda h: h.put_check(1, "_node_maintenance", CRITICAL),
@@ -96,10 +100,10 @@ async def test_unavailable_instances_are_left_out_and_queries_wake(harness, outa
         assert len(response.json) == count
 
 
-async def test_failing_check_and_maintenance_of_another_service_change_nothing(harness):
+async def test_warning_and_maintenance_of_another_service_change_nothing(harness):
     app = harness.apps()[1]
     before = await fetch_app(app, "GET", "/v1/services")
-    harness.put_check(1, "c", CRITICAL, "w")
+    harness.put_check(1, "c", CheckStatus.WARNING, "w")
     assert (await fetch_app(app, "GET", "/v1/services")).headers["x-nomad-index"] == before.headers["x-nomad-index"]
     harness.put_service(1, "d", "db")
     harness.put_check(1, "_service_maintenance:d", CRITICAL, "d")

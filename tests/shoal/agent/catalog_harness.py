@@ -42,7 +42,7 @@ class CatalogHarness:
             completeness=SimpleNamespace(
                 is_readable=True,
                 is_partial=False,
-                is_cut_off=False,
+                doubts_loss=False,
                 is_partial_in=lambda _: False,
                 state=lambda *_: ReadState(),
                 decide=lambda *_: Decision(Outcome.SERVE),
