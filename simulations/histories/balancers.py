@@ -85,7 +85,9 @@ class Balancers:
             if routes is None:
                 yield Flaw(loss_deadline, "lists/error", f"{name} fails; {since}")
                 text = f"{name} fails, although the node is in contact with a member"
-                yield Flaw(contact_deadline, "lists/contact", text)
+                # Nomad's lookup of a service shows no health, so it fails while that service is shrinking.
+                if not (name == NOMAD_SERVICES and view.is_shrinking):
+                    yield Flaw(contact_deadline, "lists/contact", text)
                 continue
             for member in self._truth.current.values():
                 listed = _listed_services(routes, member)
@@ -156,9 +158,7 @@ def _offered_services(list_name: str, member: Member) -> set[str]:
     """Return the services that a list should have on a running member."""
     if list_name == CONSUL_CHECKS:  # only one service has a check
         return {NODE_ITSELF} | ({CHANGING_SERVICE} & set(member.usable_services))
-    # Nomad's dialect also lists the instances whose checks fail.
-    services = member.services if list_name == NOMAD_SERVICES else member.usable_services
-    return {SHARED_SERVICE, CHANGING_SERVICE, member.service} & set(services)
+    return {SHARED_SERVICE, CHANGING_SERVICE, member.service} & set(member.usable_services)
 
 
 def _show(services: set[str]) -> str:

@@ -24,6 +24,7 @@ _TEXTS = {
     "crash-behind-sidecar": "lan 3 host-timeout=30 restart-grace=30; sidecar n3; crash n3; wait 25; start n3",
     "two-of-eight-cut-off": "lan 8; split n1 n2",
     "watcher-cut-off": "lan 5; register n2 n3 n4 n5; deploy 1 n2 n3 n4; wait 10; split n1; wait 80; heal",
+    "watcher-cut-off-with-a-peer": "lan 6; register n3 n4 n5 n6; deploy 1 n3 n4; wait 10; split n1 n2; wait 40; heal",
     "watcher-cut-off-from-two-sites": (
         "lan 5 dc2=n4,n5; register n2 n3 n4 n5; deploy 1 n1 n4 n5; wait 10; split n1; wait 80; heal"
     ),

@@ -318,7 +318,7 @@ class Oracle:
         for service, answer in view.answers.items():
             yield from self._answer_is_right(node, answer)
             watched = node.run.watched.get(service)
-            is_error = answer.is_partial and not answer.instances
+            is_error = answer.is_withheld or (answer.is_partial and not answer.instances)
             if not is_error and (watched is None or watched.instances != answer.instances):
                 yield "one-story/watcher", f"the watcher of {service} has not been given the current instances"
 

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, Protocol
 from shoal.simulations.histories.aliases import AliasLookup
 from shoal.simulations.histories.entries import Entry
 from shoal.simulations.operations.front_ends import DnsReply, HttpReply
-from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE
+from shoal.simulations.operations.machine import DEPLOYED_SERVICE
 
 LIVE = ("alive", "suspect")
 CONSUL_ALIVE = 1
@@ -62,6 +62,8 @@ class Answer(NamedTuple):
     instances: Mapping[str, frozenset[Instance]]
     statuses: Mapping[str, str]
     is_partial: bool
+    is_withheld: bool = False
+    """Whether the lookup has failed, and the instances are those that a watcher keeps (`watchers`)."""
 
     def of(self, id: str) -> frozenset[Instance]:
         """Return the instances on one member."""
@@ -121,6 +123,8 @@ class View:
     """By the path of the list, if the history has load balancers."""
     alias: AliasLookup | None = None
     """Set if the history registers the instance of `aliases`."""
+    is_shrinking: bool = False
+    """Whether a lookup fails so that its clients keep their backends. `watchers` sets it."""
     heard: tuple[Heard, ...] | None = field(default=None, compare=False)
     """The member events that a script got since the last view, or None if the site runs no scripts."""
     heard_at_exit: tuple[Heard, ...] = field(default=(), compare=False)
@@ -211,15 +215,12 @@ async def look_up(reader: Reader, service: str) -> dict[str, Lookup]:
     native = body_of(await reader.http(f"/v1/cluster/services/{service}?passing"))
     consul = body_of(await reader.consul(f"/v1/health/service/{service}?passing"))
     nomad = body_of(await reader.http(f"/v1/service/{service}"))
-    found = {
+    return {
         "DNS": resolved,
         "native": None if native is None else frozenset(one["address"] for one in native["instances"]),
         "Consul": addresses_of(consul),
         "Nomad": None if nomad is None else frozenset(one["Address"] for one in nomad),
     }
-    if service == CHANGING_SERVICE:  # Nomad's dialect also lists the instances whose checks fail
-        del found["Nomad"]
-    return found
 
 
 async def list_deployed(reader: Reader) -> frozenset[Instance] | None:

@@ -1,86 +1,168 @@
-"""The promise to a client that watches one service on Consul's or Nomad's API while its node is cut off.
+"""The promise to a client that watches one service while its node is cut off, alone or with a few others.
 
 Such a client keeps its backends when a lookup fails, and replaces them when one succeeds. Suppose that four hosts run
 `app`, and the client's node, which does not, loses its network. The node declares the four failed one by one. The
-manual promises that the client keeps all four for `isolation_grace`, unless the result has the node's own instance.
+manual promises that the client keeps all four, unless the result has an instance that the node still hears from. DNS
+goes on returning all four until the last verdict, and the other front ends fail.
 
     watcher/shrunk    A lookup succeeds without a backend that the node has lost by being cut off.
+    watcher/dns       DNS fails, although the node still lists one of those backends as live.
 
-DNS and the native API serve those lookups. The other rules see their result in place of the dialect's error, but only
-where the promise allows an error. So `one-story` catches an error beside a local instance, one on a node that has
-company or had a single peer, and one that outlasts the grace period.
+The other rules see the remaining instances in place of those errors and of DNS's former list, but only where the
+promise allows them. So `one-story` catches either one beside a responding instance, or in a complete view.
 """
 
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
-from math import inf
 
-from shoal.simulations.histories import bounds
 from shoal.simulations.histories.answers import Breaches
 from shoal.simulations.histories.datacenter_reads import merge_datacenters
 from shoal.simulations.histories.ledger import Ledger
 from shoal.simulations.histories.lone_restart import COUNTERPARTS
-from shoal.simulations.histories.observer import Observer
+from shoal.simulations.histories.observer import Observer, Run
 from shoal.simulations.histories.truth import Member
 from shoal.simulations.histories.view import DatacenterLookups, Instance, Lookup, View, show_lookup
 from shoal.simulations.operations.machine import CHANGING_SERVICE, DEPLOYED_SERVICE
 
+FAILOVER = "with failover"
+
+Request = tuple[str, str, str]
+"""A front end, a service, and where to look: a datacenter, `FAILOVER`, or an empty string for the default."""
+
 
 class Watchers:
-    """Checks the dialects' lookups. Call both methods before the ledger records the view."""
+    """Checks the lookups of single services. Call both methods before the ledger records the view."""
 
     def __init__(self, ledger: Ledger, counts: Counter[str]) -> None:
         self._ledger = ledger
         self._truth = ledger.truth
         self._counts = counts
+        self._kept: dict[Member, tuple[Run, dict[Request, frozenset[str]]]] = {}
+        """The last result that each client of a node's current process was given."""
 
     def check(self, node: Observer, view: View) -> Breaches:
-        """Yield the lookups that have lost a backend since the node's previous view."""
+        """Yield the lookups that have cost a client some of its backends."""
+        if node.member not in self._kept or self._kept[node.member][0] is not node.run:
+            self._kept[node.member] = (node.run, {})
+        _, kept = self._kept[node.member]
+        results = dict(_lookups(view))
+        yield from self._backends_are_kept(node, view, kept, results)
+        kept |= {request: found for request, found in results.items() if found is not None}
+
+    def _backends_are_kept(
+        self, node: Observer, view: View, kept: dict[Request, frozenset[str]], results: dict[Request, Lookup]
+    ) -> Breaches:
         doubt = self._ledger.losses[node.member].required
-        if doubt is None or not doubt.is_isolation or node.view is None:
-            return
         # After random loss, the first verdict may be on a member that was accused while the others still responded.
-        if self._truth.is_lossy or node.run.may_have_given_up_at >= doubt.at:
+        if doubt is None or self._truth.is_lossy:
             return
-        failed = {one.host for one in _failed_members(node, view) if one in doubt.lost}
-        earlier = dict(_dialect_lookups(node.view))
-        for request, found in _dialect_lookups(view):
-            backends = earlier.get(request) or frozenset()
-            if not backends & failed or node.member.host in (found or ()):
+        failed = {one.host for one in _listed_as("failed", node, view) if one in doubt.lost}
+        silent = {one.host for one in doubt.lost if one.id in view.live}
+        if not doubt.is_isolation:  # a node with company can know only what its own member list shows
+            suspected = {one.host for one in _listed_as("suspect", node, view)}
+            silent = silent & suspected if view.is_partial else set()
+            failed &= {view.members[id].host for id in view.missing.keys() & view.members.keys()}
+        cause = f"the node was cut off at {doubt.at:.1f} s"
+        for request, found in results.items():
+            front_end, _, place = request
+            backends = kept.get(request, frozenset())
+            may_have_given_up = front_end in COUNTERPARTS and node.run.may_have_given_up_at >= doubt.at
+            has_responding_backend = not (found or frozenset()) <= silent | failed
+            if not backends & failed or may_have_given_up or has_responding_backend:
                 continue
-            self._counts["lookups that must keep their backends"] += 1
+            self._counts["lookups that must keep their backends"] += bool(backends & silent)
+            asked = " ".join(filter(None, request))
             if found is not None and (dropped := (backends & failed) - found):
-                cause = f"the node was cut off at {doubt.at:.1f} s"
-                yield "watcher/shrunk", f"{request} has {show_lookup(found)} without {show_lookup(dropped)}; {cause}"
+                yield "watcher/shrunk", f"{asked} has {show_lookup(found)} without {show_lookup(dropped)}; {cause}"
+            elif found is None and front_end == "DNS" and place != FAILOVER and backends & silent:
+                yield "watcher/dns", f"{asked} fails before the verdict on {show_lookup(backends & silent)}; {cause}"
 
     def excuse(self, node: Observer, view: View) -> View:
-        """Return the view with the other front ends' results in place of the errors that keep a watcher's backends."""
-        failed = _failed_members(node, view)
-        if not self._may_keep_backends(node, view, failed):
+        """Return the view with the remaining instances in place of the results that keep a watcher's backends."""
+        losses = self._ledger.losses[node.member]
+        missing = [one for one in _listed_as("failed", node, view) if one.id in view.missing]
+        if not (view.is_partial and missing):
             return view
+        may_hear_nobody = self._truth.now <= losses.may_be_isolated_until
+        live = [one for one in node.others if one.id in view.live]
+        silent = live if may_hear_nobody else _listed_as("suspect", node, view)
+        return _Excuse(node, view, missing, silent).apply() if silent else view
+
+
+class _Excuse:
+    """What one view may say, given the members that its node misses, and those that it may no longer hear."""
+
+    def __init__(self, node: Observer, view: View, missing: list[Member], silent: list[Member]) -> None:
+        self._node = node
+        self._view = view
+        self._missing = missing
+        self._silent = silent
+        self._silent_hosts = {view.members[one.id].host for one in silent}
+        live_hosts = {view.members[id].host for id in view.live}
+        self._missing_hosts = {view.members[one.id].host for one in missing} - live_hosts
+
+    def apply(self) -> View:
+        view = self._view
         lookups, by_datacenter = dict(view.lookups), dict(view.by_datacenter)
-        for service, found in view.lookups.items():
-            if not any(_may_offer(member, service) for member in failed):
-                continue
-            lookups[service] = _excuse(found, node.member.host)
+        for service in filter(self._may_have_lost, view.lookups):
             if service in by_datacenter:
-                by_datacenter[service] = _excuse_datacenters(node, by_datacenter[service])
-                lookups[service] |= merge_datacenters(by_datacenter[service])
-        deployed = _excuse_deployed(view) if any(_may_offer(one, DEPLOYED_SERVICE) for one in failed) else view.deployed
-        return replace(view, lookups=lookups, by_datacenter=by_datacenter, deployed=deployed)
+                by_datacenter[service] = self._in_datacenters(by_datacenter[service])
+                lookups[service] = lookups[service] | merge_datacenters(by_datacenter[service])
+            lookups[service] = self._in_group(lookups[service])
+        excused = replace(view, lookups=lookups, by_datacenter=by_datacenter)
+        return self._in_deployed(self._in_answers(replace(excused, is_shrinking=lookups != view.lookups)))
 
-    def _may_keep_backends(self, node: Observer, view: View, failed: list[Member]) -> bool:
-        """Return whether the node may be cut off, and within a grace period that began with one of its verdicts."""
-        truth = self._truth
-        if not view.is_partial or truth.now > self._ledger.losses[node.member].may_be_isolated_until:
-            return False
-        verdicts = (node.run.gone_since.get(member, ("", truth.now))[1] for member in failed)
-        return truth.now <= max(verdicts, default=-inf) + truth.seconds(bounds.ISOLATION_GRACE + bounds.EARLY)
+    def _may_have_lost(self, service: str) -> bool:
+        return any(_may_offer(member, service) for member in self._missing)
+
+    def _is_silent(self, found: Lookup) -> bool:
+        return found is not None and bool(found) and found <= self._silent_hosts
+
+    def _in_group(self, found: dict[str, Lookup]) -> dict[str, Lookup]:
+        remaining = (found["DNS"] or frozenset()) - self._missing_hosts
+        return _with_remaining(found, remaining) if self._is_silent(remaining) else found
+
+    def _in_datacenters(self, found: DatacenterLookups) -> DatacenterLookups:
+        excused = found.map_lookups(self._in_group)
+        resolved = excused.failover["DNS"]
+        if resolved and resolved <= self._missing_hosts:  # the remaining instances are in another datacenter
+            candidates = (found.failover["Consul"], *(results["DNS"] for results in excused.named.values()))
+            if remaining := next(filter(self._is_silent, candidates), None):
+                excused = excused._replace(failover=_with_remaining(found.failover, remaining))
+        return excused._replace(source=None) if excused.failover != found.failover else excused
+
+    def _in_answers(self, view: View) -> View:
+        """In place of an embedded node's error, put what its watcher still has on the silent members."""
+        answers = dict(view.answers)
+        silent_ids = {one.id for one in self._silent}
+        for service, answer in view.answers.items():
+            watched = self._node.run.watched.get(service)
+            if watched is not None and not answer.instances and self._may_have_lost(service):
+                kept = {id: instances for id, instances in watched.instances.items() if id in silent_ids}
+                answers[service] = answer._replace(instances=kept, is_withheld=True)
+        return replace(view, answers=answers)
+
+    def _in_deployed(self, view: View) -> View:
+        """Consul's API covers one datacenter at a time, and stops failing after the grace period."""
+        if not view.deployed or not self._may_have_lost(DEPLOYED_SERVICE):
+            return view
+        may_be_silent: set[Instance] = set()
+        for member in self._silent:
+            may_be_silent |= member.instances[DEPLOYED_SERVICE].keys() | member.removed_at.keys()
+        embedded, by_consul = view.deployed["embedding"], view.deployed["Consul"]
+        differing = (embedded or frozenset()) ^ (by_consul or frozenset())
+        deployed = {**view.deployed, "Consul": embedded} if differing and differing <= may_be_silent else view.deployed
+        is_shrinking = view.is_shrinking or (embedded is None and bool(view.answers[DEPLOYED_SERVICE].instances))
+        return replace(view, deployed=deployed, is_shrinking=is_shrinking)
 
 
-def _failed_members(node: Observer, view: View) -> list[Member]:
-    return [one for one in node.others if one.id in view.members and view.members[one.id].status == "failed"]
+def _with_remaining(found: dict[str, Lookup], remaining: frozenset[str]) -> dict[str, Lookup]:
+    return {by: remaining if by == "DNS" or result is None else result for by, result in found.items()}
+
+
+def _listed_as(status: str, node: Observer, view: View) -> list[Member]:
+    return [one for one in node.others if one.id in view.members and view.members[one.id].status == status]
 
 
 def _may_offer(member: Member, service: str) -> bool:
@@ -89,37 +171,11 @@ def _may_offer(member: Member, service: str) -> bool:
     return service in member.services or may_have_removed
 
 
-def _dialect_lookups(view: View) -> Iterator[tuple[str, Lookup]]:
-    """Yield the result of each request in a dialect, with a description of the request."""
+def _lookups(view: View) -> Iterator[tuple[Request, Lookup]]:
+    """Yield the result of each request. Those that the reader has merged from several datacenters are no requests."""
     for service, found in view.lookups.items():
-        if "Nomad" in found:
-            yield f"Nomad's lookup of {service}", found["Nomad"]
-        if service not in view.by_datacenter:
-            yield f"Consul's lookup of {service}", found["Consul"]
+        merged = view.by_datacenter[service].local if service in view.by_datacenter else {}
+        yield from (((by, service, ""), result) for by, result in found.items() if by not in merged)
     for service, by_datacenter in view.by_datacenter.items():
-        for datacenter, found in by_datacenter.named.items():
-            yield f"Consul's lookup of {service} in {datacenter}", found["Consul"]
-
-
-def _excuse(found: dict[str, Lookup], own_host: str) -> dict[str, Lookup]:
-    excused = dict(found)
-    for dialect, counterpart in COUNTERPARTS.items():
-        if dialect in found and found[dialect] is None and (served := found[counterpart]) and own_host not in served:
-            excused[dialect] = served
-    return excused
-
-
-def _excuse_datacenters(node: Observer, found: DatacenterLookups) -> DatacenterLookups:
-    excused = found.map_lookups(lambda results: _excuse(results, node.member.host))
-    return excused._replace(source=None) if excused.failover != found.failover else excused
-
-
-def _excuse_deployed(view: View) -> dict[str, frozenset[Instance] | None]:
-    deployed = dict(view.deployed)
-    if not (served := deployed.get("embedding")):
-        return deployed
-    own = view.answers[DEPLOYED_SERVICE].of(view.id)
-    listed = deployed["Consul"]
-    # The result for several datacenters is merged from those that have no error.
-    is_error = not own if listed is None else bool(view.by_datacenter) and own <= listed <= served
-    return deployed | {"Consul": served} if is_error else deployed
+        for place, found in (*by_datacenter.named.items(), (FAILOVER, by_datacenter.failover)):
+            yield from (((by, service, place), result) for by, result in found.items())
