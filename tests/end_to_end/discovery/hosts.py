@@ -18,12 +18,14 @@ REQUEST_INTERVAL_S = 0.1
 class Host:
     """An agent with its own address. Its HTTP listeners are on the loopback interface of its namespace."""
 
-    def __init__(self, site: Site, number: int, options: tuple[str, ...]) -> None:
+    def __init__(self, site: Site, number: int, options: tuple[str, ...], command: tuple[str, ...] = ()) -> None:
         self._site = site
         self._number = number
         self._address = address_of(number)
         self._inside = partial(inside, site.network.hosts[number - 1])
         self.agent = site.cluster.make(f"n{number}", *options)
+        if command:
+            self.agent.command = command
         self.agent.bind = f"{self._address}:{GOSSIP_PORT}"
         self.agent.http_bind = "127.0.0.1:4646"
         self.agent.run_in = self.agent.ask_from = self._inside
@@ -66,25 +68,32 @@ class Host:
     def unblock(self) -> None:
         self._nft("flush ruleset")
 
+    def block_gossip_except(self, *others: Host) -> None:
+        """Like `block_gossip`, but the given hosts stay in contact with this one."""
+        self.block_gossip()
+        for other in others:
+            self._nft(f"insert rule ip firewall input ip saddr {other._address} accept")
+            self._nft(f"insert rule ip firewall output ip daddr {other._address} accept")
+
     def _nft(self, commands: str) -> None:
         run(*self._site.network.launcher(self._number), "nft", commands, check=True)
 
 
 class Site:
-    """Up to four hosts. The calling thread is on the first of them until `stack` closes, which also ends everything."""
+    """Some hosts. The calling thread is on the first of them until `stack` closes, which also ends everything."""
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
+    def __init__(self, directory: Path, stack: ExitStack, size: int = 4) -> None:
         self.stack = stack
-        self.network = NamespaceNetwork(4)
+        self.network = NamespaceNetwork(size)
         stack.callback(self.network.take_down)
         self.cluster = Cluster(directory, OPTIONS)
         stack.callback(self.cluster.take_down)
         stack.enter_context(inside(self.network.hosts[0]))
         self._traefik_ports: dict[str, int] = {}
 
-    def add(self, *options: str) -> Host:
-        """Start the agent of the next host."""
-        host = Host(self, len(self.cluster.agents) + 1, options)
+    def add(self, *options: str, command: tuple[str, ...] = ()) -> Host:
+        """Start the agent of the next host. `command` runs another release of Shoal."""
+        host = Host(self, len(self.cluster.agents) + 1, options, command)
         host.start()
         return host
 
