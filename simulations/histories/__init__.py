@@ -16,7 +16,7 @@ Each further subject has its own histories and checks:
 
     late changes           relay_episodes, ranks, chatter; conditions, allowance, lateness
     datacenters            site_episodes; datacenter_reads, datacenters
-    replaced hosts         turnover_episodes, turnover_steps, entries; entry_reads, copies, durability
+    replaced hosts         turnover_episodes, turnover_steps, entries; entry_reads, copies, durability, old_disks
     one host's trouble     bystander_episodes, drill; outages, alarms, bystanders
     the last hosts         survivor_episodes; list_reads, balancers, watchers
     planned downtime       paging_episodes, paging_steps; expectations, maintenance

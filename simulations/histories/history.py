@@ -121,6 +121,7 @@ class Operation(StrEnum):
     DELETE_ENTRY = "delete-entry"
     RECREATE = "recreate"
     REPLACE = "replace"
+    BOOT_OLD = "boot-old"
     PRUNE = "prune"
     SNAPSHOT = "snapshot"
     BACKUP = "backup"
@@ -199,6 +200,7 @@ TURNOVER_OPERATIONS = (
     *WRITES,
     Operation.RECREATE,
     Operation.REPLACE,
+    Operation.BOOT_OLD,
     Operation.PRUNE,
     Operation.SNAPSHOT,
     Operation.BACKUP,

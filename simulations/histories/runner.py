@@ -33,6 +33,7 @@ from shoal.simulations.histories.history import (
 )
 from shoal.simulations.histories.ledger import Ledger
 from shoal.simulations.histories.link_steps import change_links
+from shoal.simulations.histories.old_disks import OldDisks
 from shoal.simulations.histories.oracle import Oracle
 from shoal.simulations.histories.paging_steps import Paging
 from shoal.simulations.histories.ranks import rank
@@ -159,6 +160,7 @@ class Runner:
         self._clocks_set_back: set[str] = set()
         self.oracle = Oracle(self._ledger, is_skewed=history.has_wrong_clocks)
         self._turnover = Turnover(self._ledger, self.oracle, self._simulated_machine, self._advance)
+        self._old_disks = OldDisks(self._ledger, self.oracle, self._simulated_machine, self._add_member, self._watch)
         self._paging = Paging(
             self._ledger, self.oracle, self._simulated_machine, self._change, has_wrong_clocks=history.has_wrong_clocks
         )
@@ -348,6 +350,7 @@ class Runner:
             Operation.RESTORE: (self._stop, self._disks.forget_attempts, self._turnover.restore, self._start),
             Operation.SNAPSHOT: (partial(self._turnover.save, is_backup=False),),
             Operation.BACKUP: (partial(self._turnover.save, is_backup=True),),
+            Operation.BOOT_OLD: (self._old_disks.boot,),
             Operation.PRUNE: (self._turnover.prune,),
             Operation.LEAVE: (self._leave, self._disks.forget_attempts),
             Operation.SCALE_DOWN: (self._stop, self._lose),
@@ -524,12 +527,16 @@ class Runner:
 
     async def _wipe(self, member: Member) -> None:
         await self._disks.repair(member)
+        is_simulated = isinstance(self._site, SimulatedSite)
+        old_disk = self._simulated_machine(member.name).data_dir if is_simulated else None
         self._machines[member.name].wipe()
         if self._key_issuer is not None:  # the machine may have been down when the key files were replaced
             assert isinstance(self._site, SimulatedSite)
             self._site.give_key(member.name, is_retired=False)
         successor = self._add_identity(member.name, member.host)
         successor.has_sidecar = member.has_sidecar
+        if old_disk is not None:
+            self._old_disks.keep(old_disk, member, successor)
 
     async def _renumber(self, member: Member) -> None:
         self._machines[member.name].renumber()

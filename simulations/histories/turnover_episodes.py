@@ -49,6 +49,7 @@ def turnover_history(seed: int) -> History:
         script.write_some()
     script.replace_originals()
     script.bring_back_stale_hosts()
+    script.boot_old_disk()
     return script.history()
 
 
@@ -74,6 +75,7 @@ class _Script:
         self._originals = set(self._running)
         self._parked: list[str] = []
         self._saved: list[str] = []
+        self._recreated: list[str] = []
         self._writers: dict[tuple[int, str], str] = {}
         """The host through which each registered entry was last written, by number and datacenter."""
 
@@ -111,6 +113,14 @@ class _Script:
         returned = [self._return_stale_host() for _ in (*self._parked, *self._saved)]
         self._originals.update(returned)
         self.replace_originals()
+
+    def boot_old_disk(self) -> None:
+        """Boot a host that was replaced under its name. This takes a machine, so no host may be added afterward."""
+        if names := [name for name in self._running if name in self._recreated]:
+            self._add(Operation.HEAL)
+            self._add(Operation.SKIP_DAYS, amount=self._rng.choice(ABSENCES_DAYS))
+            self.wait(SETTLED)
+            self._add(Operation.BOOT_OLD, self._rng.choice(names))
 
     # --- episodes -------------------------------------------------------------------------------
 
@@ -209,6 +219,7 @@ class _Script:
         if ending := self._rng.choice((None, None, *_ENDINGS)):
             self._add(ending, name)
         self._add(Operation.RECREATE, name)
+        self._recreated.append(name)
         self._originals.discard(name)
 
     def _remove(self, ending: Operation, name: str) -> None:
