@@ -13,7 +13,7 @@ is therefore a rollback, also with `stay_out`. That takes a member's response: s
 """
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import trio
@@ -21,7 +21,6 @@ import trio
 from shoal.node.cluster.absence import Absence
 from shoal.node.cluster.name_inquiry import NAMESAKES_MAX, Listing, NameInquiry
 from shoal.node.cluster.presence import Presence
-from shoal.node.journal.journal import Journal
 from shoal.node.process.periodic import until_due_s
 from shoal.node.storage.state import State
 from shoal.node.storage.store import Successor
@@ -45,13 +44,19 @@ class Replacement:
     """Looks for this node's replacement, and yields to it."""
 
     def __init__(
-        self, driver: Driver, state: State, presence: Presence, streams: StreamServer, history: Journal
+        self,
+        driver: Driver,
+        state: State,
+        presence: Presence,
+        streams: StreamServer,
+        record_leave: Callable[[str], None],
     ) -> None:
+        """`record_leave` writes a text to the journal."""
         self._driver = driver
         self._engine = driver.engine
         self._state = state
         self._presence = presence
-        self._history = history
+        self._record_leave = record_leave
         self.absence = Absence(driver, state)
         self._revoked: set[MemberId] = set()
         self._inquiry = NameInquiry(driver, state.identity, streams, self._revoked)
@@ -152,5 +157,5 @@ class Replacement:
     def _report(self, record: Record) -> Successor:
         successor = Successor(record.id, record.address)
         _log.error("%s", successor.sentence)
-        self._history.record_action("leave", record.name, f"left the cluster: replaced by the host at {record.address}")
+        self._record_leave(f"left the cluster: replaced by the host at {record.address}")
         return successor
