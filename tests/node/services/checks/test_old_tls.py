@@ -58,8 +58,10 @@ async def test_suites_without_authentication_or_encryption_are_rejected(suite, f
         assert (await perform(service.check(tls_skip_verify=True))).status is CheckStatus.CRITICAL
 
 
-@pytest.mark.parametrize("group", ["ffdhe4096", "P-521", "X448"])
+@pytest.mark.parametrize("group", ["ffdhe4096", "P-521", "X448", "X25519MLKEM768"])
 async def test_server_with_one_group(group, files):
+    if "MLKEM" in group and ssl.OPENSSL_VERSION_INFO < (3, 5):
+        pytest.skip("this OpenSSL has no post-quantum groups")
     async with serving_tls("http", files) as service:
         service.context.set_groups(group)
         result = await perform(service.check())
