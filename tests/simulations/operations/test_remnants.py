@@ -15,7 +15,7 @@ CONSUL = (
     "/v1/health/service/app?passing",
     "/v1/health/service/app?passing&cached",
     "/v1/health/service/app?passing&tag=blue&near=_agent",
-    "/v1/health/service/app?filter=Checks.Status!=critical",
+    "/v1/health/service/app?filter=not+Checks.Status==critical",
     "/v1/query/app/execute",
 )
 HTTP = (
