@@ -164,6 +164,27 @@ async def test_silence_does_not_undo_a_yield_but_a_late_response_does(cluster):
     await check_kept(peer, old)
 
 
+@simulated(2, leave_on_terminate=True)
+async def test_yield_outlasts_the_leave_at_an_exit(cluster):
+    peer, old, new = await replace(cluster, "leave")
+    await old.start([peer])
+    await old.leave()
+    cluster.links.split(old.name)
+    await old.start([peer])
+    await check_yielded(peer, old, new)
+
+
+@simulated(2, stay_out=True)
+async def test_yielded_host_that_is_told_to_leave_stays_out(cluster):
+    _, old, new = await replace(cluster)
+    await old.start()
+    await old.leave()
+    await new.stop()
+    await old.start()
+    await trio.sleep(5)
+    assert not await old.is_ready()
+
+
 @pytest.mark.parametrize("ending", ["stop", "lose"])
 @simulated(2)
 async def test_duplicate_that_slips_in_during_a_reboot_never_expels_the_host(cluster, ending):
