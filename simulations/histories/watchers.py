@@ -69,7 +69,8 @@ class Watchers:
             backends = kept.get(request, frozenset())
             may_have_given_up = front_end in COUNTERPARTS and node.run.may_have_given_up_at >= doubt.at
             has_responding_backend = not (found or frozenset()) <= silent | failed
-            if not backends & failed or may_have_given_up or has_responding_backend:
+            is_rightly_empty = may_have_given_up and not found
+            if not backends & failed or is_rightly_empty or has_responding_backend:
                 continue
             self._counts["lookups that must keep their backends"] += bool(backends & silent)
             asked = " ".join(filter(None, request))

@@ -13,7 +13,7 @@ TABLE = Path(__file__).with_name("read_policy.txt")
 STATES = [ReadState(*values) for values in product(Knowledge, Guard, (False, True))]
 LEGEND = """\
 The outcome of read_policy.decide for every input. A dot means that the result is served unmarked.
-The columns of each API are the results ORDINARY, LIST, ONLY_DOUBTED, NOTHING and NO_RECORD.
+The columns of each API are the results ORDINARY, LIST, ONLY_DOUBTED, NOTHING, REMNANT and NO_RECORD.
 """
 
 
@@ -28,7 +28,7 @@ def render_row(state):
 
 
 def join(inputs, outcomes, reason):
-    cells = [" ".join(one.ljust(9) for one in inputs), *(one.ljust(24) for one in outcomes), reason]
+    cells = [" ".join(one.ljust(9) for one in inputs), *(one.ljust(29) for one in outcomes), reason]
     return " | ".join(cells).rstrip()
 
 

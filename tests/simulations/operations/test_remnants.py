@@ -215,3 +215,20 @@ async def test_nomad_api_follows_critical_checks(cluster):
                 assert not replies
                 await cluster["n2"].consul(f"/v1/agent/check/{verb}/service:app", "PUT")
         assert [b'"app"' in reply.body for reply in replies.values()] == [is_listed] * 2
+
+
+@pytest.mark.parametrize(
+    ("size", "settings"), [(4, {"isolation_grace": 0.1}), pytest.param(16, {}, marks=pytest.mark.long)], ids=str
+)
+def test_no_client_gets_a_remnant_after_the_grace_period(size, settings):
+    """A node that is cut off from many members declares the last one failed after its grace period."""
+
+    @simulated(**settings)
+    async def run(cluster):
+        backends = names(2, min(size, 6))
+        async with clients_of(cluster, size, backends) as clients:
+            cluster.links.split("n1")
+            await until_failed(cluster, backends)
+            assert {size for sizes in clients.sizes.values() for size in sizes} == {len(backends), 0}
+
+    run()
