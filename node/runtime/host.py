@@ -78,6 +78,10 @@ class Host:
         """Run blocking work in a worker thread. Once it has begun, it cannot be canceled."""
         return await prefer_thread(work, limiter)
 
+    async def run_abandonable[T](self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
+        """Like `run_in_thread`, but a cancellation leaves the thread behind, so that it cannot delay an exit."""
+        return await prefer_thread(work, limiter, abandon_on_cancel=True)
+
     def open_socket(self, family: socket.AddressFamily, kind: socket.SocketKind) -> socket.socket:
         """Create a socket."""
         return socket.socket(family, kind)

@@ -66,9 +66,10 @@ def open_inbox(bridge: Bridge) -> Feed[Message]:
         async def pull() -> list[Message]:
             nonlocal pulled_id
             pulled_id, message = await inbox.first()
+            await inbox.release(pulled_id)
             return [message]
 
-        return Source(pull, claim=lambda _: inbox.remove(pulled_id) is not None)
+        return Source(pull, claim=lambda _: inbox.claim(pulled_id) is not None)
 
     return Feed(bridge, open_source)
 

@@ -64,6 +64,9 @@ class VirtualHost(Host):
         finally:
             self._stamp_journal()
 
+    async def run_abandonable[T](self, work: Callable[[], T], limiter: trio.CapacityLimiter | None) -> T:
+        return await self.run_in_thread(work, limiter)
+
     async def _wait_for_disk(self, limiter: trio.CapacityLimiter | None) -> None:
         """Work takes no time, so a limiter matters only during a hang, and until the work behind it has run."""
         if limiter is None:
