@@ -66,15 +66,20 @@ def check_messages(agent, expected):
 
 
 @pytest.mark.parametrize("release", [*releases_since("0.12.0"), pytest.param("current", marks=pytest.mark.long)])
-def test_backlogs_are_delivered(tmp_path, agent, expected):
+def test_backlogs_are_delivered(tmp_path, agent, expected, release):
+    # A departure from the ledger is held like any member event, whereas one that 0.12.0 saved is queued already.
+    order = ("departure", "events") if release == "0.12.0" else ("events", "departure")
     with running(agent, COMMAND):
-        wait_for_input(tmp_path, expected["departure"] + expected["events"])
+        wait_for_input(tmp_path, [word for part in order for word in expected[part]])
         check_messages(agent, expected)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("release", ["current"])
 def test_backlogs_are_delivered_after_a_rollback(tmp_path, agent, expected, released):
+    """0.12.0 reads no ledger, so the departure stays owed until the next upgrade."""
     with running(agent, released):
-        wait_for_input(tmp_path, expected["departure"] + expected["events"])
+        wait_for_input(tmp_path, expected["events"])
         check_messages(agent, expected)
+    with running(agent, COMMAND):
+        wait_for_input(tmp_path, expected["events"] + expected["departure"])

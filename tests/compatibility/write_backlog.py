@@ -2,11 +2,11 @@
 
 FILE is a .tar.xz with:
 
-    n1/            the data directory of an agent that stopped cleanly, with unread direct messages, and with user
-                   events and a departure that its script had not started
+    n1/            the data directory of an agent that stopped cleanly, with unread direct messages, with user events
+                   that its script had not started, and with a member in its ledger whose departure is still owed
     expected.json  the messages and the payloads of those events, oldest first, and the fields of the departure
 
-The checkout must be 0.12.0 or later.
+The checkout must be later than 0.12.0, whose archive has the departure in `handler-departures.json`.
 """
 
 import json
@@ -14,6 +14,7 @@ import os
 import signal
 import sys
 import tarfile
+import time
 from pathlib import Path
 
 from tests.compatibility.record import Agent, running, using, wait_until
@@ -27,6 +28,8 @@ script = "{script}"
 """
 BLOCKED = "touch started; for i in $(seq 600); do kill -0 $PPID || break; sleep 0.1; done"
 """Runs until its agent has exited."""
+HOLD_S = 3.5
+"""Longer than member events are held, so that the join gets into the ledger. The blocked script cannot show that."""
 MESSAGES = ("rebuild shard 7", "", "équipe")
 EVENTS = ("v1", "v2")
 DEPARTURE = ("n2", "127.0.0.1", "web", "role=web")
@@ -50,11 +53,12 @@ def main() -> None:
             wait_until("the script starts", Path("started").exists)
             with running("n2", f"--acl --tag role=web --join {agent.listening['gossip']}") as peer:
                 wait_until("n2 joins", lambda: statuses(agent).get("n2") == "alive")
+                time.sleep(HOLD_S)
                 os.kill(peer.pid, signal.SIGINT)
                 wait_until("n2 leaves", lambda: statuses(agent)["n2"] == "left")
             os.kill(agent.pid, signal.SIGTERM)
             os.waitpid(agent.pid, 0)
-        for name in ("inbox.json", "handler-backlog.json", "handler-departures.json"):
+        for name in ("inbox.json", "handler-backlog.json", "ledgers.db"):
             if not Path("n1", name).exists():
                 raise RuntimeError(f"n1 has saved no {name}")
         messages = [[agent.listening["id"], text] for text in MESSAGES]

@@ -18,7 +18,8 @@ def delivery_id(handler: str, event: HandlerEvent, origin: Origin) -> str:
 
     A user event that is fetched again after a restart has another index, but must keep its delivery ID.
     """
-    identity = event.id or (event.kind, event.index, event.at, [member.id for member in event.members])
+    servers = [(member.id, member.name, str(member.address)) for member in event.members]
+    identity = event.id or (event.kind, event.index, event.at, servers)
     return "msg_" + blake2b(msgspec.json.encode((origin.id, handler, identity)), digest_size=16).hexdigest()
 
 
