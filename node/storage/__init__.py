@@ -14,7 +14,7 @@ Read in this order:
     secret_file  the identity and the admin token; data_files restores lost files
     backlog      queues that a stopping node saves for its next start
     lock         creating and locking the directory
-    reader_lock  keeps other programs out of an open database
+    reader_lock  keeps other programs out of an open database; lock_watch notices them where it cannot
     snapshot     reads a database that an agent has locked
     backup       `shoal backup` and `shoal restore`; preview is the dry run of `shoal config check`
     file_set     writes the files of `shoal init` all or not at all

@@ -7,7 +7,8 @@ are then lost.
 
 Linux has locks that belong to one descriptor instead. This module holds such a lock on SQLite's *pending byte*, which
 an ordinary connection must lock before it reads. The node's own connection uses the `unix-excl` VFS, which locks only
-another range, so the two do not conflict. See https://www.sqlite.org/lockingv3.html.
+another range, so the two do not conflict. See https://www.sqlite.org/lockingv3.html. Other systems rely on
+`lock_watch`.
 """
 
 import fcntl

@@ -15,6 +15,7 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 from shoal.node.storage.error import StoreError, describe_damage, store_errors
+from shoal.node.storage.lock_watch import LockWatch
 from shoal.node.storage.reader_lock import ReaderLock
 
 APPLICATION_ID = 0x53484F41
@@ -114,24 +115,35 @@ class ExclusiveConnection(sqlite3.Connection):
     path: Path
     opener_pid: int
     reader_lock: ReaderLock
+    watch: LockWatch
 
     def close(self) -> None:
         """Close the connection. In a forked child, SQLite assumes that it has the lock, and would delete the WAL."""
         if os.getpid() == self.opener_pid:
+            if not self.watch.may_checkpoint():
+                with suppress(sqlite3.ProgrammingError):  # closed already
+                    self.setconfig(sqlite3.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE)
             super().close()
-            self.reader_lock.release()
+            self._release_locks()
         else:
             self.close_without_checkpoint()
 
     def close_without_checkpoint(self) -> None:
         """Close the connection, and leave the WAL as it is."""
+        if os.getpid() == self.opener_pid and not self.watch.may_checkpoint():
+            self.close()
+            return
         # The last connection to close makes a checkpoint and deletes the WAL, unless it is read-only.
         with ExitStack() as stack:
             with suppress(sqlite3.Error):
                 reader = stack.enter_context(closing(sqlite3.connect(f"{self.path.as_uri()}?mode=ro", uri=True)))
                 reader.execute("PRAGMA schema_version").fetchall()
             super().close()
+        self._release_locks()
+
+    def _release_locks(self) -> None:
         self.reader_lock.release()
+        self.watch.release()
 
 
 def open_exclusively(path: Path) -> ExclusiveConnection:
@@ -153,6 +165,7 @@ def open_exclusively(path: Path) -> ExclusiveConnection:
     connection.path = path.absolute()
     connection.opener_pid = os.getpid()
     connection.reader_lock = ReaderLock(path)
+    connection.watch = LockWatch(connection.path)
     # Rows hold secrets, and both defaults depend on how SQLite was built. See `node.storage.erase`.
     connection.execute("PRAGMA secure_delete = ON").fetchall()
     connection.execute("PRAGMA temp_store = MEMORY")
@@ -174,6 +187,7 @@ def connect(path: Path, *, is_draft: bool = False) -> sqlite3.Connection:
         check_database(connection, path)
         connection.execute(f"PRAGMA synchronous = {'OFF' if is_draft else 'FULL'}")
         connection.execute(f"PRAGMA journal_mode = {'MEMORY' if is_draft else 'WAL'}").fetchall()
+        _pragma(connection, "schema_version")  # after a change of mode, only a read creates the WAL
         connection.execute("PRAGMA fullfsync = ON")  # macOS: fsync alone stops at the drive's cache
         undo.pop_all()
     return connection

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from shoal.node.process import log_queue
+from tests.platforms import lost_lock
 from tests.support.effort import long_cases
 from tests.support.programs import run
 
@@ -16,6 +17,7 @@ pytestmark = pytest.mark.end_to_end
 
 HERE = Path(__file__).parent
 TIMEOUT_S = 240
+QUICK_VISITS = ("state across commits", "queue from within a transaction", "journal")
 
 
 def run_as_on_macos(*arguments):
@@ -30,6 +32,11 @@ def run_as_on_macos(*arguments):
 @pytest.mark.parametrize("steps", ["http checks embedding", *long_cases("cluster up imports")])
 def test_cluster_runs(tmp_path, steps):
     run_as_on_macos(HERE / "smoke.py", tmp_path, *steps.split())
+
+
+@pytest.mark.parametrize("case", [*QUICK_VISITS, *long_cases(*sorted(lost_lock.CASES.keys() - QUICK_VISITS))])
+def test_another_program_in_a_database_loses_no_acknowledged_write(tmp_path, case):
+    run_as_on_macos(HERE / "lost_lock.py", tmp_path, case)
 
 
 @pytest.mark.long

@@ -40,14 +40,17 @@ class QueueFile:
         Deletions alone are not synced: a power cut then repeats a delivery, as any crash during one does.
         """
         has_bodies = any(body is not None for body in changes.values())
-        with store_errors(self._path), self._connect() as connection:
-            connection.execute(f"PRAGMA synchronous = {'FULL' if has_bodies else 'NORMAL'}")
-            connection.execute("BEGIN")
-            for id, body in changes.items():
-                if body is None:
-                    connection.execute("DELETE FROM entries WHERE id = ?", (id,))
-                else:
-                    connection.execute(_PUT, (id, body))
+        with store_errors(self._path):
+            connection = self._connect()
+            with connection.watch.writing(), connection:
+                connection.execute(f"PRAGMA synchronous = {'FULL' if has_bodies else 'NORMAL'}")
+                connection.execute("BEGIN")
+                for id, body in changes.items():
+                    if body is None:
+                        connection.execute("DELETE FROM entries WHERE id = ?", (id,))
+                    else:
+                        connection.execute(_PUT, (id, body))
+                connection.watch.require_undisturbed()
 
     def close(self) -> None:
         """Close the file, and leave its WAL for the next run."""
@@ -63,7 +66,10 @@ class QueueFile:
         self._connection = None
 
     def _connect(self) -> ExclusiveConnection:
-        """Return the connection, or a new one if its files have been deleted or replaced."""
+        """Return the connection, or a new one if its files were deleted, replaced or changed by another program."""
+        if self._connection is not None and self._connection.watch.is_outdated():
+            disconnect(self._connection)
+            self._connection = None
         if self._connection is not None and self._find_files() != self._opened_files:
             with suppress(sqlite3.Error):  # empties and releases the WAL, which a later `close` might not
                 self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
@@ -94,6 +100,7 @@ class QueueFile:
                     connection.execute("BEGIN")
                     connection.execute(_CREATE)
                     mark_rewritten(connection)
+            connection.watch.remember()
             undo.pop_all()
         return connection
 
