@@ -15,9 +15,7 @@ If even that fails, or the disk stalls, the item is handed over anyway. It comes
 disk has recovered.
 """
 
-import builtins
 import contextvars
-import logging
 import threading
 from collections import OrderedDict
 from collections.abc import Callable
@@ -28,11 +26,8 @@ from pathlib import Path
 import msgspec
 import trio
 
-from shoal.node.process.presence import exists
 from shoal.node.runtime.host import current_host
-from shoal.node.storage import backlog_file
-from shoal.node.storage.backlog_file import Format, Queues
-from shoal.node.storage.file import draft_of, publish, sync_path, write_file
+from shoal.node.storage.backlog_file import BacklogFile, Format, Queues
 from shoal.node.storage.stall import describe_stall, run_watched
 from shoal.node.storage.writer import RETRY_S
 
@@ -58,7 +53,7 @@ class Backlog[K, T]:
 
     def __init__(self, data_dir: Path, format: Format[K, T]) -> None:
         self._format = format
-        self._file = backlog_file.BacklogFile(data_dir, format)
+        self._file = BacklogFile(data_dir, format)
         self._entries: OrderedDict[K, _Entry[T]] = OrderedDict()
         self._unsaved: OrderedDict[K, float] = OrderedDict()
         """The items that have yet to be saved, and since when they have waited, oldest first."""
@@ -92,6 +87,14 @@ class Backlog[K, T]:
             self._entries[key] = _Entry(queue, item)
             self._entries.move_to_end(key, is_last)
             self._unsaved[key] = trio.current_time()
+
+    def put_back(self, key: K, item: T, queue: str) -> None:
+        """Return an item to the front of its queue after a failed hand-over. It has waited, so it is saved at once."""
+        self.add(key, item, queue, is_last=False)
+        with self._lock:
+            self._unsaved[key] = -inf
+            self._unsaved.move_to_end(key, last=False)
+        self._has_work.set()
 
     async def release(self, key: K) -> None:
         """Wait until an item may be handed over. If the caller does not remove it then, it is saved again."""
@@ -247,42 +250,3 @@ class Backlog[K, T]:
             describe_stall(self._file.path),
             self._format.description,
         )
-
-
-class BacklogFile[T](msgspec.Struct, frozen=True):
-    """A JSON file in the data directory. Its methods block, and log a failure instead of raising it."""
-
-    name: str
-    type: builtins.type[T]
-    description: str
-    """What the items are, as a plural for the log."""
-    log: logging.Logger
-
-    def save(self, data_dir: Path, backlog: T, count: int) -> None:
-        """Write a backlog that has `count` items. A file that `pop` could not use is kept with the suffix .damaged."""
-        path = data_dir / self.name
-        try:
-            draft_of(path).unlink(missing_ok=True)
-            write_file(draft_of(path), msgspec.json.encode(backlog))
-            if exists(path):
-                damaged = path.replace(path.with_name(f"{self.name}.damaged"))
-                self.log.warning("moved the %s that could not be restored to %s", self.description, damaged)
-            publish(draft_of(path), path)
-        except OSError as error:
-            self.log.error("lost %d %s: cannot write %s: %s", count, self.description, path, error)
-        else:
-            self.log.info("%s saved for the next start: %d", self.description, count)
-
-    def pop(self, data_dir: Path) -> T | None:
-        """Read and delete the file. Return None if there is none, or if it cannot be used and is left in place."""
-        path = data_dir / self.name
-        try:
-            backlog = msgspec.json.decode(path.read_bytes(), type=self.type)
-            path.unlink()
-            sync_path(data_dir)
-        except FileNotFoundError:
-            return None
-        except (OSError, ValueError, msgspec.DecodeError) as error:
-            self.log.error("cannot restore the %s in %s: %s; repair or delete the file", self.description, path, error)
-            return None
-        return backlog

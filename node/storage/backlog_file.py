@@ -51,7 +51,7 @@ class Format[K, T](Protocol):
     def frame(self, queues: Collection[str], /) -> list[bytes]:
         """Return the text before each queue's items, and the text after the last queue's."""
 
-    def encode(self, key: K, item: T) -> bytes:
+    def encode(self, key: K, item: T, /) -> bytes:
         """Return an item's text, without a line break."""
 
     def decode(self, document: bytes) -> Queues[K, T]:

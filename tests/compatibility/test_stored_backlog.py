@@ -10,7 +10,7 @@ from shoal.benchmarks.release import releases_since
 from shoal.client import Client
 from shoal.simulations.processes.agent_process import COMMAND, AgentProcess
 from tests.compatibility import archives
-from tests.compatibility.write_backlog import HANDLER
+from tests.compatibility.write_backlog import BLOCKED, HANDLER
 from tests.support.polling import wait_until
 from tests.support.programs import run
 
@@ -83,3 +83,23 @@ def test_backlogs_are_delivered_after_a_rollback(tmp_path, agent, expected, rele
         check_messages(agent, expected)
     with running(agent, COMMAND):
         wait_for_input(tmp_path, expected["events"] + expected["departure"])
+
+
+@pytest.mark.long
+def test_what_waited_at_a_kill_is_delivered_once_after_a_rollback(tmp_path, agent, released):
+    config = tmp_path / "handlers.toml"
+    prompt = config.read_text()
+    script = f"cd {tmp_path}; cat >> out; if grep -q v2 out; then {BLOCKED}; else sleep 2; fi"
+    config.write_text(HANDLER.format(script=script))
+    with running(agent, COMMAND):
+        client = Client(agent.listening["http"], agent.token)
+        for text in ("v1", "v2", "v3", "v4"):
+            client.fire("deploy", text.encode())
+            client.send("n1", text.encode())
+        wait_for_input(tmp_path, ["v1", "v2"])
+        with client.messages() as messages:
+            assert next(messages)["payload"] == b"v1"
+    config.write_text(prompt)
+    with running(agent, released):
+        wait_for_input(tmp_path, ["v1", "v2", "v3", "v4"])
+        check_messages(agent, {"messages": [[agent.id, text] for text in ("v2", "v3", "v4")]})
