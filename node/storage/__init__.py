@@ -12,7 +12,7 @@ Read in this order:
     erase        removes deleted secrets from the files
     full_disk    opens the database when not even an empty file fits
     secret_file  the identity and the admin token; data_files restores lost files
-    backlog      queues that a stopping node saves for its next start
+    backlog      keeps what waits in a queue on disk; backlog_file has the layout
     lock         creating and locking the directory
     reader_lock  keeps other programs out of an open database; lock_watch notices them where it cannot
     snapshot     reads a database that an agent has locked
