@@ -30,7 +30,8 @@ def current(tmp_path_factory):
 
 @pytest.fixture
 def agent(tmp_path):
-    (config := tmp_path / "handlers.toml").write_text(HANDLER.format(script=f"cat >> {tmp_path}/out"))
+    # n1 restarts on another port, so it also reports the departure of its own old address.
+    (config := tmp_path / "handlers.toml").write_text(HANDLER.format(script=f"sed /^n1/d >> {tmp_path}/out"))
     (tmp_path / "out").touch()
     return AgentProcess("n1", tmp_path, ("--profile", "local", "--acl", "--config", str(config)))
 

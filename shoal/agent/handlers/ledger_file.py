@@ -55,7 +55,8 @@ class LedgerFile:
 
     def __init__(self, data_dir: Path) -> None:
         self._path = data_dir / FILE_NAME
-        self._rows = DiskQueue(self._path, lambda *_: True, _CONSEQUENCE)  # the member list bounds the rows
+        # The rows need no limit of their own: the member list and the handlers' queues bound them.
+        self._rows = DiskQueue(self._path, lambda *_: True, _CONSEQUENCE, replaces_damaged=True)
         self._is_overdue = False
 
     async def run(self) -> None:
@@ -84,7 +85,7 @@ class LedgerFile:
 
     def members(self, list_name: str) -> Iterator[MemberView]:
         """Yield the members that a list has rows for. A row that cannot be read is logged and deleted."""
-        prefix = f"server {list_name} "
+        prefix = _server_prefix(list_name)
         for id, body in list(self._rows.entries.items()):
             if not id.startswith(prefix):
                 continue
@@ -123,7 +124,10 @@ class LedgerFile:
         self._write(f"list {list_name}", sorted(target_hashes))
 
     def remove_list(self, list_name: str) -> None:
-        """Forget a list that has no more servers."""
+        """Delete a list with all of its rows."""
+        prefix = _server_prefix(list_name)
+        for id in [id for id in self._rows.entries if id.startswith(prefix)]:
+            self._delete(id)
         self._delete(f"list {list_name}")
 
     def _write(self, id: str, value: object) -> None:
@@ -136,5 +140,9 @@ class LedgerFile:
             self._rows.remove(id)
 
 
+def _server_prefix(list_name: str) -> str:
+    return f"server {list_name} "
+
+
 def _server_id(list_name: str, server: Server) -> str:
-    return f"server {list_name} {server.id} {server.address} {server.name}"
+    return f"{_server_prefix(list_name)}{server.id} {server.address} {server.name}"

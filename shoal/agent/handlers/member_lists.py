@@ -5,14 +5,15 @@ another remove them. Any other handler has a list of its own. A ledger is stored
 departure, and a handler that selects no member event has no ledger at all.
 
 Editing the tags of a Serf-style script, or the filter of a handler without a name, makes it part of another list, but
-it still edits the same load balancer. A list therefore takes over the entries of any list that is no longer configured
-and had the same command or URL.
+it still edits the same load balancer. A list that has lost a command or URL to another is that list's *predecessor*,
+and passes its entries on to it.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256
+from itertools import chain
 from typing import Protocol
 
 import msgspec
@@ -111,7 +112,7 @@ class MemberLists:
         self._has_dropped = trio.Event()
         self._start_task(self._retry_dropped)
 
-    def _start_task(self, task: Callable[..., object], *arguments: object) -> None:
+    def _start_task(self, task: Callable[..., Awaitable[object]], *arguments: object) -> None:
         self._facade.supervisor.start(self._nursery, task, *arguments)
 
     # --- configuration --------------------------------------------------------------------------
@@ -178,28 +179,36 @@ class MemberLists:
                     await _run_sliced(self._attach(self._file))
                     return
         finally:
-            self._is_started.set()
+            self._is_started.set()  # also after an internal error, which must not silence the handlers
         await self._file.is_loaded.wait()
         async with self._offering:
             await _run_sliced(self._attach(self._file))
 
     def _attach(self, file: LedgerFile) -> Steps[None]:
         """Give the file to the ledgers that need it, with their own rows and those of their predecessors."""
-        for name, server_list in list(self._lists.items()):
-            if not server_list.needs_file:
-                continue
-            target_hashes = server_list.target_hashes
-            if server_list.ledger.file is None:
-                stored_names = []
-                for stored_name, stored_hashes in file.lists().items():
-                    is_predecessor = stored_name not in self._lists and not stored_hashes.isdisjoint(target_hashes)
-                    if stored_name == name or is_predecessor:
-                        stored_names.append(stored_name)
-                file.put_list(name, target_hashes)
-                yield from server_list.ledger.attach(file, stored_names)
-                # Live members that the ledger lacks must join too. At a start, the feed compares them all anyway.
-                server_list.feed.review(is_all=bool(stored_names))
-            file.put_list(name, target_hashes)
+        stored = file.lists()
+        lists = {name: one for name, one in self._lists.items() if one.needs_file}
+        target_hashes = {name: one.target_hashes for name, one in self._lists.items()}
+        lost_hashes = {name: hashes - target_hashes.get(name, set()) for name, hashes in stored.items()}
+
+        predecessors: set[str] = set()
+        for name, server_list in lists.items():
+            ledger = server_list.ledger
+            sources = [other for other, lost in lost_hashes.items() if lost & target_hashes[name]]
+            predecessors.update(sources)
+            if ledger.file is None and name in stored:
+                sources.append(name)
+            if sources:
+                yield from ledger.adopt(chain.from_iterable(map(file.members, sources)))
+            if ledger.file is None:
+                yield from ledger.attach(file)
+            server_list.feed.review(is_all=bool(sources))
+
+        # These come last, so that a crash in between only makes the next start repeat the above.
+        for name in lists:
+            file.put_list(name, target_hashes[name])
+        for name in predecessors - lists.keys():
+            file.remove_list(name)
 
     # --- events ---------------------------------------------------------------------------------
 

@@ -4,6 +4,7 @@ The file stays open in WAL mode, where a commit takes one fsync instead of five.
 agent store its last events within its stop timeout.
 """
 
+import logging
 import os
 import sqlite3
 from collections.abc import Mapping
@@ -19,20 +20,37 @@ from shoal.node.storage.schema import LOG_SUFFIX, ExclusiveConnection, disconnec
 
 _CREATE = "CREATE TABLE entries (position INTEGER PRIMARY KEY, id TEXT UNIQUE, body BLOB NOT NULL)"
 _PUT = "INSERT INTO entries VALUES (NULL, ?, ?) ON CONFLICT (id) DO UPDATE SET body = excluded.body"
+_DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+
+_log = logging.getLogger("shoal.handler")
 
 
 class QueueFile:
     """Bodies by ID, in the order in which they were added. Reads and writes raise StoreError."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, replaces_damaged: bool = False) -> None:
+        """With `replaces_damaged`, `read` sets a damaged file aside and starts a new one."""
         self._path = path
+        self._replaces_damaged = replaces_damaged
         self._connection: ExclusiveConnection | None = None
         self._opened_files: list[FileNumber | None] = []
 
     def read(self) -> dict[str, bytes]:
         """Return all entries, oldest first."""
         with store_errors(self._path):
-            return dict(self._connect().execute("SELECT id, body FROM entries ORDER BY position").fetchall())
+            try:
+                return self._select_all()
+            except sqlite3.DatabaseError as error:
+                is_damaged = getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE_CODES
+                if not (is_damaged and self._replaces_damaged):
+                    raise
+            self.close()
+            aside = self._path.replace(f"{self._path}.damaged")
+            _log.error("%s is damaged: moved it to %s and started a new one", self._path, aside.name)
+            return self._select_all()
+
+    def _select_all(self) -> dict[str, bytes]:
+        return dict(self._connect().execute("SELECT id, body FROM entries ORDER BY position").fetchall())
 
     def write(self, changes: Mapping[str, bytes | None]) -> None:
         """Apply changes atomically. None deletes an entry.

@@ -2,21 +2,27 @@
 
 import json
 import shutil
-from contextlib import asynccontextmanager
+import sqlite3
+import threading
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 
-from shoal.agent.handlers import dispatch, script, webhook_courier
+from shoal.agent.handlers import dispatch, ledger_file, member_lists, script, webhook_courier, webhook_queue
 from shoal.agent.handlers.dispatch import Dispatcher
 from shoal.agent.handlers.event import Trial
+from shoal.agent.handlers.webhook_file import QueueFile
 from shoal.api.facade import serf_events
 from shoal.node.config.handlers import handler_specs, read_tables
+from shoal.node.storage.error import StoreError
 from shoal.protocol.status import Status
-from tests.api.memory_node import MemoryNode, member_address
+from tests.api.memory_node import MemoryNode, member_address, member_id
 from tests.support.polling import until
+
+pytestmark = pytest.mark.slow
 
 WAIT_S = 10
 EVENTS = "member-join,member-leave,member-failed"
@@ -59,6 +65,7 @@ def balancer(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(serf_events, "QUIET_S", 0.01)
     monkeypatch.setattr(dispatch, "DRAIN_S", 0.05)
+    monkeypatch.setattr(member_lists, "RETRY_S", 0.01)
     balancer = Balancer()
     monkeypatch.setattr(script, "run_script", balancer.run_script)
     monkeypatch.setattr(webhook_courier, "post", balancer.post)
@@ -162,3 +169,175 @@ async def test_tags_change_with_a_restart(balancer, style):
     for number in (2, 3):
         async with running(new_node(), style(f",tag:rack:r{number}")):
             await balancer.has(number)
+
+
+async def test_handler_that_a_reload_adds_gets_only_what_follows(balancer):
+    node = new_node()
+    async with running(node, {}) as dispatcher:
+        dispatcher.configure(specs(node, STYLES["table"]()))
+        node.add_member(4)
+        await balancer.has(4)
+    async with running(new_node(1), STYLES["table"]()):
+        await balancer.has(1)
+    assert ("member-leave", "n2") in balancer.heard
+
+
+async def test_lists_with_the_same_command_keep_their_own_servers(balancer):
+    handlers = {"event_handlers": [f"{EVENTS},tag:rack:r{number}=edit" for number in (2, 3)]}
+    for count in (2, 4):
+        async with running(new_node(), handlers):
+            await until(lambda count=count: len(balancer.heard) >= count, WAIT_S)
+    assert {kind for kind, _ in balancer.heard} == {"member-join"}
+
+
+@each_style
+async def test_handled_departure_is_not_repeated(balancer, style):
+    node = new_node()
+    async with running(node, style()) as dispatcher:
+        await balancer.has(1, 2, 3)
+        node.set_status(3, Status.LEFT)
+        await balancer.has(1, 2)
+        await dispatcher.drain()
+    node = new_node(2)
+    node.add_member(4)
+    async with running(node, style()):
+        await balancer.has(1, 2, 4)
+    assert balancer.heard.count(("member-leave", "n3")) == 1
+
+
+async def test_first_departure_leaves_the_row_that_the_second_needs(balancer, monkeypatch):
+    async def stick_at_the_second_failure(spec, event, *_):
+        balancer.is_stuck |= event.kind == "member-failed" and ("member-failed", "n3") in balancer.heard
+        return await balancer.run_script(spec, event)
+
+    node = new_node()
+    async with running(node, STYLES["table"]()):
+        await balancer.has(1, 2, 3)
+        monkeypatch.setattr(script, "run_script", stick_at_the_second_failure)
+        balancer.is_stuck = True
+        for count, status in enumerate((Status.FAILED, Status.ALIVE, Status.FAILED), 1):
+            node.set_status(3, status)
+            await until(lambda count=count: node.handler_stats["lb"].queued == count, WAIT_S)
+        balancer.is_stuck = False
+        await until(lambda: balancer.is_stuck, WAIT_S)
+    balancer.is_stuck = False
+    monkeypatch.setattr(script, "run_script", balancer.run_script)
+    async with running(new_node(2), STYLES["table"]()):
+        await balancer.has(1, 2)
+
+
+@pytest.mark.parametrize("target", [{"script": "edit"}, {"url": URL}], ids=["script", "webhook"])
+async def test_full_queue_only_delays_joins_and_departures(balancer, target):
+    node = new_node()
+    async with running(node, table(name="lb", queue_size=1, **target)):
+        await balancer.has(1, 2, 3)
+        stats = node.handler_stats["lb"]
+        dropped = stats.dropped
+        balancer.is_stuck = True
+        node.set_status(2, Status.FAILED)
+        node.set_status(3, Status.LEFT)
+        node.add_member(4)
+        await until(lambda: stats.dropped > dropped, WAIT_S)
+        balancer.is_stuck = False
+        await balancer.has(1, 4)
+
+
+async def test_departure_that_0_12_saved_survives_another_stop(balancer):
+    balancer.servers = {("n9", str(member_address(9)))}
+    member = {
+        "id": member_id(9),
+        "name": "n9",
+        "address": member_address(9),
+        "region": "",
+        "datacenter": "",
+        "tags": {},
+    }
+    node = new_node(1)
+    saved = {"lb": [{"kind": "member-leave", "index": 1, "at": 1.0, "members": [member]}]}
+    Path("data/handler-departures.json").write_text(json.dumps(saved))
+    balancer.is_stuck = True
+    async with running(node, STYLES["table"]()):
+        await until(lambda: node.handler_stats["lb"].queued == 2, WAIT_S)
+    balancer.is_stuck = False
+    async with running(new_node(1), STYLES["table"]()):
+        await balancer.has(1)
+
+
+@pytest.mark.parametrize("events", ["user", "member-join"])
+async def test_handler_without_departures_stores_nothing(balancer, events):
+    async with running(new_node(), table(script="edit", events=events)) as dispatcher:
+        await dispatcher.drain()
+    assert not list(Path("data").glob("ledgers.db*"))
+
+
+async def test_start_among_the_same_members_writes_nothing(balancer, monkeypatch):
+    writes = []
+    for _ in range(2):
+        balancer.servers.clear()
+        async with running(new_node(), STYLES["table"]()):
+            await balancer.has(1, 2, 3)
+        monkeypatch.setattr(QueueFile, "write", lambda _, changes: writes.append(changes))
+    assert writes == []
+
+
+@pytest.mark.parametrize("method", ["read", "write"])
+@pytest.mark.parametrize("hangs", [False, True], ids=["full", "hung"])
+async def test_bad_disk_is_logged_and_made_up_for(balancer, monkeypatch, caplog, method, hangs):
+    async with running(new_node(3), STYLES["table"]()):
+        await balancer.has(1, 2, 3)
+
+    is_repaired = threading.Event()
+    original = getattr(QueueFile, method)
+
+    def use_disk(*arguments):
+        if not is_repaired.wait(WAIT_S if hangs else 0):
+            raise StoreError("the disk is full")
+        return original(*arguments)
+
+    monkeypatch.setattr(QueueFile, method, use_disk)
+    monkeypatch.setattr(ledger_file, "WAIT_S", 0.05)
+    monkeypatch.setattr(webhook_queue, "RETRY_S", 0.01)
+    node = new_node(2)
+    node.add_member(4)
+    async with running(node, STYLES["table"]()):
+        await until(lambda: ("member-join", "n4") in balancer.heard, WAIT_S)
+        assert any(record.levelname in ("WARNING", "ERROR") for record in caplog.records)
+        is_repaired.set()
+        await balancer.has(1, 2, 4)
+    async with running(new_node(2), STYLES["table"]()):
+        await balancer.has(1, 2)
+
+
+async def test_damaged_file_is_replaced(balancer):
+    node = new_node()
+    Path("data/ledgers.db").write_text("no database" * 100)
+    async with running(node, STYLES["table"]()):
+        await balancer.has(1, 2, 3)
+    async with running(new_node(2), STYLES["table"]()):
+        await balancer.has(1, 2)
+    assert Path("data/ledgers.db.damaged").exists()
+
+
+async def test_damaged_row_spares_the_others(balancer):
+    async with running(new_node(), STYLES["table"]()):
+        await balancer.has(1, 2, 3)
+    with closing(sqlite3.connect("data/ledgers.db")) as connection, connection:
+        assert connection.execute("UPDATE entries SET body = x'ff' WHERE id LIKE '% n2'").rowcount == 1
+    async with running(new_node(2), STYLES["table"]()):
+        await balancer.has(1, 2)
+
+
+@pytest.mark.parametrize("other", [",tag:rack:r2", ",tag:rack:r3"], ids=["old list", "new list"])
+async def test_edited_script_moves_between_lists_that_have_other_scripts(balancer, monkeypatch, other):
+    async def run_script(spec, event, *_):
+        return Trial(True, "") if spec.script == "other" else await balancer.run_script(spec, event)
+
+    def handlers(number):
+        return {"event_handlers": [f"{EVENTS},tag:rack:r{number}=edit", f"{EVENTS}{other}=other"]}
+
+    monkeypatch.setattr(script, "run_script", run_script)
+    node = new_node()
+    async with running(node, handlers(2)) as dispatcher:
+        await balancer.has(2)
+        dispatcher.configure(specs(node, handlers(3)))
+        await balancer.has(3)
