@@ -20,6 +20,7 @@ from shoal.node.config.handlers import handler_specs, read_tables
 from shoal.node.storage.error import StoreError
 from shoal.protocol.status import Status
 from tests.api.memory_node import MemoryNode, member_address, member_id
+from tests.node import cut_off
 from tests.support.polling import until
 
 pytestmark = pytest.mark.slow
@@ -66,6 +67,7 @@ def balancer(tmp_path, monkeypatch):
     monkeypatch.setattr(serf_events, "QUIET_S", 0.01)
     monkeypatch.setattr(dispatch, "DRAIN_S", 0.05)
     monkeypatch.setattr(member_lists, "RETRY_S", 0.01)
+    monkeypatch.setattr(serf_events, "RECHECK_S", 0.01)
     balancer = Balancer()
     monkeypatch.setattr(script, "run_script", balancer.run_script)
     monkeypatch.setattr(webhook_courier, "post", balancer.post)
@@ -341,3 +343,16 @@ async def test_edited_script_moves_between_lists_that_have_other_scripts(balance
         await balancer.has(2)
         dispatcher.configure(specs(node, handlers(3)))
         await balancer.has(3)
+
+
+@each_style
+async def test_member_goes_while_the_agent_is_out_of_the_cluster(balancer, style):
+    node = new_node()
+    async with running(node, style()):
+        await balancer.has(1, 2, 3)
+        node.set_status(1, Status.LEFT)
+        await balancer.has(2, 3)
+        await node.node.join([str(member_address(2))])
+        await balancer.has(1, 2, 3)  # n3 may only be missing from a partial view
+        cut_off.wait(node, 60, 2)
+        await balancer.has(1, 2)
