@@ -21,4 +21,5 @@ Each further subject has its own histories and checks:
     the last hosts         survivor_episodes; list_reads, balancers, watchers
     planned downtime       paging_episodes, paging_steps; expectations, maintenance
     failing disks          disk_episodes, disk_steps; disk_fault, disks
+    event handlers         handler_episodes; server_lists, departures
 """

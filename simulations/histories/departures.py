@@ -1,117 +1,116 @@
-"""The promise to a handler that maintains a load balancer: a name and address that got a join get a departure.
+"""The promise to a handler that maintains a load balancer: its list is exactly the live members that match.
 
-Every machine has such a script. It adds a server on `member-join`, removes it on `member-leave` or `member-failed`, and
-keeps its list while the agent restarts.
+Every machine has such scripts and webhooks (`server_lists`). Their lists survive a stop, a crash, a leave, a reload
+and a full queue, and none of these excuses a wrong one. Other rules compare the node's member list with the truth.
 
-    departure/missing    The list has a server that the node does not list as live.
-    departure/unjoined   The list lacks a name that the node lists as alive.
+    departure/missing    The list has a server that is no live member with the handler's tags.
+    departure/unjoined   The list lacks such a member.
+    departure/namesakes  A script's list has two servers under one name.
 
-A restarted node may first wait for the members that it remembers. It cannot know what the script heard if it has left,
-or if its disk has failed or was replaced or restored. The script then starts with an empty list, as the manual advises.
+A restarted node may first wait for the members that it does not list, because they may only be missing from its view.
 """
 
-from collections import Counter
-from collections.abc import Iterable
-from math import inf
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from shoal.simulations.histories import bounds
 from shoal.simulations.histories.answers import Breaches
-from shoal.simulations.histories.observer import Observer
 from shoal.simulations.histories.truth import Member, Truth
-from shoal.simulations.histories.view import LIVE, Heard, View
+from shoal.simulations.histories.view import LIVE, Listed, Server, ServerList, View
 
 HOLD_S = 3.0
 """How long the manual lets an agent hold a member event."""
-STORED_S = 6.0
-"""A process that ends sooner after a join may not have stored it."""
+CATCH_UP_S = 20.0
+"""How long a handler may need to get what did not fit into its queue."""
 
 
-class _Server(NamedTuple):
-    name: str
-    host: str
-
-
-class _Script:
-    """The state of one machine's script."""
-
-    def __init__(self) -> None:
-        self.servers: dict[_Server, float] = {}
-        """When each joined."""
-        self.wrong_since: dict[tuple[str, _Server], float] = {}
-        self.started_at = self.seen_at = -inf
-        self.is_disk_trusted = True
-
-    def handle(self, events: Iterable[Heard], now: float) -> None:
-        for event in events:
-            if event.kind == "member-join":
-                self.servers[_Server(event.name, event.host)] = now
-            elif event.kind in ("member-leave", "member-failed"):
-                self.servers.pop(_Server(event.name, event.host), None)
+class _Flaw(NamedTuple):
+    rule: str
+    text: str
+    limit_s: float
+    """How long it may last."""
+    is_excused_until: float = 0.0
 
 
 class Departures:
-    """Runs the scripts, and compares their lists with the member lists."""
+    """Compares the lists of each machine's handlers with its node's member list."""
 
     def __init__(self, truth: Truth, counts: Counter[str]) -> None:
         self._truth = truth
         self._counts = counts
-        self._scripts: dict[Member, _Script] = {}
+        self._wrong_since: dict[Member, dict[_Flaw, float]] = {}
+        self._seen: dict[tuple[Member, str], frozenset[Server]] = {}
 
-    def on_data_loss(self, member: Member) -> None:
-        """Empty a script's list at the next start, because the node's stored members may be out of date."""
-        if member in self._scripts:
-            self._scripts[member].is_disk_trusted = False
+    def forget_absent(self) -> None:
+        """Stop the clocks of the nodes that are down or paused. Call it for every sample."""
+        self._wrong_since = {member: self._wrong_since.get(member, {}) for member in self._truth.running}
 
-    def check(self, node: Observer, view: View) -> Breaches:
-        """Pass the events of a view to the script, and yield what has been wrong for longer than a hold."""
-        if view.heard is None:
-            return
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a node has a wrong list, and still has time to correct it."""
+        flaws = (one for wrong_since in self._wrong_since.values() for one in wrong_since.items())
+        return any(self._truth.now <= _deadline(flaw, since) for flaw, since in flaws)
+
+    def check(self, member: Member, view: View) -> Breaches:
+        """Yield what has been wrong for too long."""
         now = self._truth.now
-        script = self._scripts.setdefault(node.member, _Script())
-        if script.started_at != node.member.started_at:
-            self._restart(node, script, view.heard_at_exit)
-        script.handle(view.heard, now)
-        script.seen_at = now
-        script.is_disk_trusted &= node.member.disk_fault is None
-        self._counts["departures"] += sum(one.kind in ("member-leave", "member-failed") for one in view.heard)
+        earlier = self._wrong_since.get(member, {})
+        wrong_since = self._wrong_since[member] = {}
+        for found in view.server_lists:
+            self._count_departures(member, found)
+            for flaw in self._find_flaws(member, found, view):
+                since = wrong_since[flaw] = max(earlier.get(flaw, now), member.started_at)
+                if now > _deadline(flaw, since):
+                    yield flaw.rule, f"since {since:.1f} s, the list of {found.name} {flaw.text}"
 
-        flaws = self._find_flaws(script, view)
-        script.wrong_since = {flaw: script.wrong_since.get(flaw, now) for flaw in flaws}
-        for (rule, server), since in script.wrong_since.items():
-            if now > since + HOLD_S:
-                verb = "still has" if rule == "departure/missing" else "lacks"
-                yield rule, f"since {since:.1f} s, a script {verb} {server.name} at {server.host}, unlike the node"
+    def _count_departures(self, member: Member, found: ServerList) -> None:
+        departed = self._seen.get((member, found.name), frozenset()) - found.servers
+        self._seen[member, found.name] = found.servers
+        self._counts["departures from scripts" if found.is_script else "departures from webhooks"] += len(departed)
 
-    def _restart(self, node: Observer, script: _Script, last_events: Iterable[Heard]) -> None:
-        """Keep the servers that the new process can know of."""
-        script.handle(last_events, inf)
-        is_remembered = script.is_disk_trusted and not node.run.follows_leave
-        script.servers = {
-            server: -inf
-            for server, joined_at in script.servers.items()
-            if is_remembered and joined_at + STORED_S <= script.seen_at and server.name != node.member.name
-        }
-        script.wrong_since.clear()
-        script.started_at = node.member.started_at
-        script.is_disk_trusted = True
+    def _find_flaws(self, member: Member, found: ServerList, view: View) -> Iterator[_Flaw]:
+        limit_s = CATCH_UP_S if found.has_small_queue else HOLD_S
+        live = [one for one in view.members.values() if one.status in LIVE]
+        allowed = {_server_of(one) for one in live if found.accepts(one)}
+        listed_names = {_server_of(one).name for one in view.members.values()}
 
-    def _find_flaws(self, script: _Script, view: View) -> list[tuple[str, _Server]]:
-        listed = [(_Server(one.name.partition("~")[0], one.host), one.status) for one in view.members.values()]
-        live = {server for server, status in listed if status in LIVE}
-        listed_names = {server.name for server, _ in listed}
-        names = {server.name for server in script.servers}
-        may_wait = view.is_partial or self._truth.now <= script.started_at + self._wait_max_s()
+        for server in sorted(found.servers):
+            if _server_of(server) in allowed:
+                continue
+            flaw = _Flaw("departure/missing", f"still has {server.name} at {server.host}", limit_s)
+            if server not in found.inherited or _server_of(server).name in listed_names:
+                yield flaw
+            elif not view.is_partial:
+                yield flaw._replace(is_excused_until=member.started_at + self._wait_max_s())
 
-        flaws = [("departure/unjoined", one) for one, status in listed if status == "alive" and one.name not in names]
-        for server, joined_at in script.servers.items():
-            is_awaited = may_wait and joined_at < script.started_at and server.name not in listed_names
-            if server not in live and not is_awaited:
-                flaws.append(("departure/missing", server))
-        return flaws
+        # Members can share a name, or a name and an address, and a list may then follow any one of them.
+        rivals: defaultdict[Server, list[Listed]] = defaultdict(list)
+        for one in live:
+            rivals[_entry_of(one, found)].append(one)
+        entries = Counter(_entry_of(server, found) for server in found.servers)
+        for entry, members in rivals.items():
+            if entry not in entries and all(map(found.accepts, members)):
+                yield _Flaw("departure/unjoined", f"lacks {entry.name} at {members[0].host}", limit_s)
+            elif entries[entry] > 1 and found.is_script:
+                yield _Flaw("departure/namesakes", f"has {entry.name} twice", limit_s)
 
     def _wait_max_s(self) -> float:
         """Return for how long a restarted node may wait for a member without listing it."""
         timeouts = self._truth.timeouts
         timeouts_s = timeouts.longest_s + timeouts.link_timeout_s + timeouts.stop_grace_s
         return timeouts_s + self._truth.seconds(bounds.DOUBT)
+
+
+def _deadline(flaw: _Flaw, since: float) -> float:
+    return max(since, flaw.is_excused_until) + flaw.limit_s
+
+
+def _server_of(one: Listed | Server) -> Server:
+    return Server(one.name, one.host).without_suffix()
+
+
+def _entry_of(one: Listed | Server, found: ServerList) -> Server:
+    """Return what a list has one entry for. Scripts know one member under each name."""
+    server = _server_of(one)
+    return server._replace(host="") if found.is_script else server

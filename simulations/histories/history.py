@@ -15,6 +15,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
     link-timeout=30    Likewise.
     reap-after=600     Likewise. The default is 60 probe intervals.
     catalog-limit=90   The catalog holds this many entries.
+    handler-queue=1    The queues of the `[[handler]]` tables hold this many events.
     dc2=n3,n4          These machines, present or future, are in the datacenter dc2. The others are in dc1.
     dc3=n5             Likewise.
     ephemeral=n3,n4    These machines, present or future, run with `--ephemeral`.
@@ -59,6 +60,7 @@ _NUMBERS = {
     "link-timeout": "link_timeout_s",
     "reap-after": "chosen_reap_after_s",
     "catalog-limit": "catalog_limit",
+    "handler-queue": "handler_queue",
 }
 _NUMBERS_MAX = {"reap-after": REAP_AFTER_MAX_S, "catalog-limit": CATALOG_LIMIT_MAX}
 MACHINE_LISTS = {
@@ -144,6 +146,9 @@ class Operation(StrEnum):
     TRY_TOKEN = "try-token"
     TRY_EXTERNAL = "try-external"
     REPEAT = "repeat"
+    STOP_THEN_LEAVE = "stop-then-leave"
+    STALL_HANDLERS = "stall-handlers"
+    RETAG_HANDLERS = "retag-handlers"
     WAIT = "wait"
 
 
@@ -180,6 +185,7 @@ AMOUNTS_MAX = {
     Operation.CLOCK_AHEAD: 48,  # hours
     Operation.CLOCK_BEHIND: 48,
     Operation.PAUSE_DISK: 60_000,  # milliseconds
+    Operation.STALL_HANDLERS: 120,  # seconds; less than the timeout of the handlers
 }
 EPISODE_OPERATIONS = (
     Operation.DEPLOY,
@@ -221,6 +227,8 @@ DISK_OPERATIONS = (
     *ATTEMPTS,
 )
 """The same for those of `disk_episodes`."""
+HANDLER_OPERATIONS = (Operation.STOP_THEN_LEAVE, Operation.STALL_HANDLERS, Operation.RETAG_HANDLERS)
+"""The same for those of `handler_episodes`."""
 NEED_WORKING_DISK = (
     *WRITES,
     *DECLARATIONS,
@@ -230,6 +238,7 @@ NEED_WORKING_DISK = (
     Operation.CHATTER,
     Operation.ROTATE_KEY,
     Operation.LEAVE,
+    Operation.STOP_THEN_LEAVE,
     Operation.FORCE_LEAVE,
     Operation.PRUNE,
     Operation.SNAPSHOT,
@@ -315,6 +324,7 @@ class History:
     has_drill: bool = False
     has_balancers: bool = False
     without_services: tuple[str, ...] = ()
+    handler_queue: int | None = None
 
     @property
     def has_wrong_clocks(self) -> bool:

@@ -25,7 +25,7 @@ A violation is named after its promise, and the way in which that was broken:
     bystander    The troubles of a host that offers nothing change no other host's answers. See `bystanders`.
     lists        The errors of the lists of services end, and the lists are then right. See `balancers`.
     watcher      A client that watches one service keeps its backends while its node is cut off. See `watchers`.
-    departure    A name and address for which a script got a join get a departure. See `departures`.
+    departure    A script's or webhook's list is exactly the live members that match. See `departures`.
     maintenance  A host that is down in maintenance raises no finding for an hour. See `maintenance`.
     disk         A failing disk decides the response to a change, never its effect. See `disks` and `disk_steps`.
     drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
@@ -85,7 +85,7 @@ class Oracle:
         self._bystanders = Bystanders(ledger, self.counts)
         self._balancers = Balancers(ledger, self.counts)
         self._watchers = Watchers(ledger, self.counts)
-        self.departures = Departures(ledger.truth, self.counts)
+        self._departures = Departures(ledger.truth, self.counts)
         self._maintenance = Maintenance(ledger, self.counts)
         self._disks = Disks(ledger.truth, self.counts)
         self._true_status = TrueStatus(ledger, self._disks, is_skewed=is_skewed)
@@ -98,14 +98,15 @@ class Oracle:
     def check(self, views: Mapping[Member, View]) -> None:
         """Check the views of all running nodes."""
         nodes = self._ledger.nodes
+        self._departures.forget_absent()
         for member, view in views.items():
             follow_isolation(self._truth, nodes[member], view)
             self.report(member, find_lasting_errors(self._truth, nodes[member], view))
             self.report(member, self._watchers.check(nodes[member], view))
-            self.report(member, self.departures.check(nodes[member], view))
+            self.report(member, self._departures.check(member, view))
         views = {member: self._excuse_dialects(nodes[member], view) for member, view in views.items()}
         self._ledger.record(views)
-        self.is_waiting = False
+        self.is_waiting = self._departures.is_waiting
         promises = (
             self._only_the_detector_decides,
             self._lacking_services_give_errors,

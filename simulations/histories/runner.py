@@ -37,6 +37,7 @@ from shoal.simulations.histories.old_disks import OldDisks
 from shoal.simulations.histories.oracle import Oracle
 from shoal.simulations.histories.paging_steps import Paging
 from shoal.simulations.histories.ranks import rank
+from shoal.simulations.histories.server_lists import ServerLists
 from shoal.simulations.histories.truth import Member, State, Truth
 from shoal.simulations.histories.turnover_steps import Turnover
 from shoal.simulations.histories.view import TAG, Answer, Lookup, View, show_lookup
@@ -67,6 +68,8 @@ ENDING_INTERVALS_MAX = 400
 SCRAPE_INTERVALS = 5
 """The least time between two reads of the exported verdicts, in a history with a bystander."""
 BOOT_S = 3.0
+LINGER_S = 0.3
+"""How long the agent of `stop-then-leave` runs on after it has announced its stop, as one with listeners does."""
 HOUR_S = 3_600
 DAY_S = 86_400
 JOURNAL_PAGE_MAX = 1_000
@@ -133,6 +136,9 @@ class SimulatedSite(Site, Protocol):
 
     def machine(self, name: str) -> Machine:
         """Return a machine with all its verbs."""
+
+    def server_lists(self, name: str) -> ServerLists:
+        """Return the load balancers that a machine's handlers maintain."""
 
     def skip_time(self, seconds: float) -> None:
         """Advance the clocks of all machines, present and future."""
@@ -387,14 +393,21 @@ class Runner:
             Operation.TRY_EXTERNAL: (partial(self._disks.attempt, kind=Kind.EXTERNAL_NODE),),
             Operation.REPAIR_DISK: (self._disks.repair,),
             Operation.REPEAT: (self._disks.repeat,),
+            Operation.STALL_HANDLERS: (partial(self._stall_handlers, seconds=step.amount),),
+            Operation.RETAG_HANDLERS: (self._retag_handlers,),
             **dict.fromkeys(DECLARATIONS, (partial(self._paging.declare, step=step),)),
+        }
+        whole_steps: dict[Operation, Callable[[], Awaitable[None]]] = {
+            Operation.ADD: self._add,
+            Operation.TRY_OLD_KEY: self._try_old_key,
+            Operation.STOP_THEN_LEAVE: partial(self._stop_then_leave, members),
         }
         if operation in actions:
             for action in actions[operation]:
                 await _for_each(action, [truth.current[member.name] for member in members])
                 self._advance()
-        elif operation is Operation.ADD:
-            await self._add()
+        elif operation in whole_steps:
+            await whole_steps[operation]()
         elif operation is Operation.REPLACE:
             for member in members:
                 await self._replace(member)
@@ -407,8 +420,6 @@ class Runner:
         elif operation is Operation.ROTATE_KEY:
             for member in members:
                 await self._rotate_key(member)
-        elif operation is Operation.TRY_OLD_KEY:
-            await self._try_old_key()
         else:
             change_links(self._site.links, step, self._history)
             self._site.apply_links()
@@ -425,6 +436,10 @@ class Runner:
     def _simulated_machine(self, name: str) -> Machine:
         assert isinstance(self._site, SimulatedSite)
         return self._site.machine(name)
+
+    def _server_lists(self, member: Member) -> ServerLists:
+        assert isinstance(self._site, SimulatedSite)
+        return self._site.server_lists(member.name)
 
     async def _add(self) -> None:
         if member := self._add_member():
@@ -484,6 +499,7 @@ class Runner:
         if member.disk_fault is None:
             await self._machines[member.name].start(seeds)
         else:
+            self._server_lists(member).clear()  # the agent may have been unable to store what its handlers were told
             await self._disks.start(member, seeds)
         self._advance()
         self._ledger.on_start(member, frozenset(seed.address for seed in seeds))
@@ -510,6 +526,27 @@ class Runner:
             self._ledger.on_leave(member)
             self._advance()
             await self._machines[member.name].leave()
+
+    async def _stop_then_leave(self, members: Sequence[Member]) -> None:
+        """Stop the first member, and have the others leave while its process is still there to hear of it."""
+        if not members or members[0].state is not State.RUNNING:
+            return
+        first, *others = members
+        self._ledger.on_stop(first)
+        self._advance()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._simulated_machine(first.name).stop, LINGER_S)
+            await trio.sleep(LINGER_S / 2)
+            self._advance()
+            await _for_each(self._leave, others)
+        await _for_each(self._disks.forget_attempts, others)
+
+    async def _stall_handlers(self, member: Member, seconds: float) -> None:
+        self._server_lists(member).stall(seconds)
+
+    async def _retag_handlers(self, member: Member) -> None:
+        if member.state is not State.PAUSED:
+            self._server_lists(member).retag()
 
     async def _crash(self, member: Member) -> None:
         if member.has_process:

@@ -29,12 +29,32 @@ class Listed(NamedTuple):
     incarnation: int
 
 
-class Heard(NamedTuple):
-    """One line of a handler script's input, and the kind of its event."""
+class Server(NamedTuple):
+    """An entry of a load balancer's list."""
 
-    kind: str
     name: str
     host: str
+
+    def without_suffix(self) -> Server:
+        """Return it under its configured name. A node adds a suffix to a name that several members have."""
+        return self._replace(name=self.name.partition("~")[0])
+
+
+class ServerList(NamedTuple):
+    """The list that an event handler maintains, and how that handler is configured."""
+
+    name: str
+    servers: frozenset[Server]
+    inherited: frozenset[Server]
+    """The servers that an earlier process has added, and the current one has not."""
+    tag: str | None
+    """The value of `TAG` that the handler requires, or None if it takes every member."""
+    is_script: bool
+    has_small_queue: bool
+
+    def accepts(self, member: Listed) -> bool:
+        """Return whether a member has the tag that the handler requires."""
+        return self.tag in (None, member.tag)
 
 
 class Instance(NamedTuple):
@@ -125,10 +145,8 @@ class View:
     """Set if the history registers the instance of `aliases`."""
     is_shrinking: bool = False
     """Whether a lookup fails so that its clients keep their backends. `watchers` sets it."""
-    heard: tuple[Heard, ...] | None = field(default=None, compare=False)
-    """The member events that a script got since the last view, or None if the site runs no scripts."""
-    heard_at_exit: tuple[Heard, ...] = field(default=(), compare=False)
-    """In the first view of a process, those that it got from the previous process after the last view of that."""
+    server_lists: tuple[ServerList, ...] = field(default=(), compare=False)
+    """Empty if the site runs no handlers, or while they are held up."""
 
     @property
     def live(self) -> set[str]:

@@ -4,6 +4,7 @@ import inspect
 import os
 import shutil
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import ExitStack
 from functools import partial, wraps
 from pathlib import Path
 from random import Random
@@ -44,6 +45,8 @@ class Cluster:
         self.machines: list[Machine] = []
         self.contained_errors: list[tuple[str, BaseException]] = []
         """The errors that nodes have contained, with their parts. Any that the script leaves here fail the run."""
+        self.cleanup = ExitStack()
+        """It is closed once the last process has ended."""
         self.key_file = key_file = directory / "cluster.key"
         write_new_file(key_file, encode_key_file(Keyring.generate(unix_ms(), rng.randbytes)), 0o600)
         self._settings = {"key_file": key_file, **settings}
@@ -110,7 +113,7 @@ def simulate[T](
         InternalError: a node has contained an error, and the script has left it in `cluster.contained_errors`.
     """
 
-    async def main(directory: Path, errors: list[tuple[str, BaseException]]) -> T:
+    async def main(directory: Path, errors: list[tuple[str, BaseException]], cleanup: ExitStack) -> T:
         rng = Random(seed)
         network = Network(Random(rng.getrandbits(64)), LATENCY_S[profile])
         # The script has a host too, so that its direct calls on a node see the virtual wall clock.
@@ -119,6 +122,7 @@ def simulate[T](
                 nursery.start_soon(network.run)
                 cluster = Cluster(network, nursery, directory, rng, {"profile": profile, **settings})
                 cluster.contained_errors = errors
+                cleanup.enter_context(cluster.cleanup)
                 try:
                     for _ in range(nodes):
                         await cluster.add()
@@ -132,8 +136,12 @@ def simulate[T](
         return result
 
     parent = RAM_DISK if _has_ram_disk() else None
-    with TemporaryDirectory(prefix="shoal-", dir=parent) as directory, fail_on_errors() as errors:
-        return run_virtually(partial(main, Path(directory), errors), seed)
+    with (
+        TemporaryDirectory(prefix="shoal-", dir=parent) as directory,
+        fail_on_errors() as errors,
+        ExitStack() as cleanup,
+    ):
+        return run_virtually(partial(main, Path(directory), errors, cleanup), seed)
 
 
 def _has_ram_disk() -> bool:

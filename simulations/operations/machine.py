@@ -18,6 +18,7 @@ from shoal.embedding.ring import Ring
 from shoal.embedding.trio_node import Node, open_ignoring_signals
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.config import Config, Definitions
+from shoal.node.config.handler_spec import HandlerSpec
 from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.node.node import NodeEnded
 from shoal.node.runtime.host import running_on
@@ -26,6 +27,7 @@ from shoal.node.storage.secret_file import read_admin_token
 from shoal.protocol.security.verifier import is_signed
 from shoal.simulations.operations.disk import Disk
 from shoal.simulations.operations.front_ends import DnsReply, FrontEnds, HttpReply, decode_reply
+from shoal.simulations.operations.handlers import ProcessHandlers
 from shoal.simulations.operations.host import VirtualHost
 from shoal.simulations.operations.loop import Pause
 from shoal.simulations.operations.network import Interface, Network
@@ -72,6 +74,7 @@ class _Process:
     exited: trio.Event
     programs: trio.Nursery
     """It is inside the node's block, as in a real program."""
+    handlers: ProcessHandlers
     pause: Pause | None = None
 
 
@@ -82,6 +85,7 @@ class Machine:
         settings: The arguments of `Config` for the next start.
         services: The services that are registered at the first start.
         definitions: The services and checks of its configuration file, for the next start.
+        handlers: The event handlers for the next start or reload. The caller must intercept their runs and requests.
         broken_services: The IDs of the instances whose checks fail.
         addresses: Its IP addresses, of which the first has the default route. Only 10.0.0.x is reachable.
         data_dir: The data directory, which moves at a crash or a wipe.
@@ -90,6 +94,7 @@ class Machine:
         dns_cached_nodes_min: The number of nodes from which DNS caches a service's endpoints, for the next start.
         exit_error: Why the last process ended by itself, if it did.
         on_start: Callbacks for each new process, as soon as it has a node.
+        on_wipe: Callbacks for each replacement of the disk.
     """
 
     def __init__(
@@ -99,12 +104,14 @@ class Machine:
         self.settings = {"name": name, "bind": f"0.0.0.0:{DEFAULT_GOSSIP_PORT}", **settings}
         self.services = [SHARED_SERVICE, own_service(name)]
         self.definitions = Definitions()
+        self.handlers: tuple[HandlerSpec, ...] = ()
         self.broken_services: set[str] = set()
         self.addresses = [network.new_address()]
         self.clock_offset_s = 0.0
         self.dns_cached_nodes_min = NODES_MIN
         self.exit_error: BaseException | None = None
         self.on_start: list[Callable[[], None]] = []
+        self.on_wipe: list[Callable[[], None]] = []
         self._directories = (directory / f"{name}-{number}" for number in count())
         self.data_dir = next(self._directories)
         self.disk = Disk()
@@ -191,13 +198,15 @@ class Machine:
                     node.driver.verifier.check = _is_signed
                     for service in services:
                         await node.register(service, SERVICE_PORT)
+                    handlers = ProcessHandlers(node, programs, self.handlers)
                     token = read_admin_token(self.data_dir) or ""
                     front_ends = FrontEnds(node.facade, token, self.dns_cached_nodes_min)
-                    self._process = _Process(host, node, front_ends, scope, exited, programs)
+                    self._process = _Process(host, node, front_ends, scope, exited, programs, handlers)
                     for callback in self.on_start:
                         callback()
                     task_status.started()
                     await node.ending.wait()
+                    await handlers.close()
                     programs.cancel_scope.cancel()
         except (JoinRefused, NodeEnded) as error:
             if isinstance(error, NodeEnded) and error.__cause__ is not None:  # a crash fails the run
@@ -215,12 +224,20 @@ class Machine:
         with suppress(RuntimeError):  # the process is exiting
             process.programs.start_soon(program, process.node)
 
-    async def stop(self) -> None:
-        """Announce a restart and exit, as on SIGTERM."""
+    def reload_handlers(self) -> None:
+        """Switch the process to `handlers`, as on SIGHUP."""
+        with running_on(self.host):
+            self._responsive.handlers.reload(self.handlers)
+
+    async def stop(self, linger_s: float = 0.0) -> None:
+        """Announce a restart and exit, as on SIGTERM. An agent with listeners lingers, to send its last responses."""
         process = self._responsive
         try:
             with running_on(process.host):
+                await process.handlers.stop_scripts()
                 await process.node.announce_restart()
+                if linger_s:
+                    await trio.sleep(linger_s)
         finally:
             process.node.ending.set()
         await process.exited.wait()
@@ -278,6 +295,8 @@ class Machine:
         """Replace the disk of a stopped machine, so that it starts with a new identity."""
         self.disk.repair()
         self.data_dir = next(self._directories)
+        for callback in self.on_wipe:
+            callback()
 
     def snapshot(self) -> Path:
         """Copy the data directory as it is now, as a snapshot of the disk does. The node may be running."""

@@ -42,6 +42,7 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
         "ephemeral",
         "bystanders",
         "has_balancers",
+        "handler_queue",
         "without_services",
     ],
 )
