@@ -14,6 +14,7 @@ import trio
 from shoal.agent.handlers import dispatch, ledger_file, member_lists, script, webhook_courier, webhook_queue
 from shoal.agent.handlers.dispatch import Dispatcher
 from shoal.agent.handlers.event import Trial
+from shoal.agent.handlers.script import run_script as run_real_script
 from shoal.agent.handlers.webhook_file import QueueFile
 from shoal.api.facade import serf_events
 from shoal.node.config.handlers import handler_specs, read_tables
@@ -356,3 +357,39 @@ async def test_member_goes_while_the_agent_is_out_of_the_cluster(balancer, style
         await balancer.has(1, 2, 3)  # n3 may only be missing from a partial view
         cut_off.wait(node, 60, 2)
         await balancer.has(1, 2)
+
+
+@pytest.mark.parametrize("kind", ["member-leave", "member-reap"])
+async def test_queued_removal_of_a_failed_member_survives_a_stop(balancer, kind):
+    """This script keeps a failed server, which the balancer's own health check takes out of use."""
+    handlers = table(name="lb", script="edit", events="member-join,member-leave,member-reap")
+    node = new_node()
+    async with running(node, handlers):
+        await balancer.has(1, 2, 3)
+        node.set_status(3, Status.FAILED)
+        node.add_member(4)
+        await balancer.has(1, 2, 3, 4)
+        balancer.is_stuck = True
+        if kind == "member-leave":
+            node.set_status(3, Status.LEFT)
+        else:
+            node.reap(3)
+        await until(lambda: node.handler_stats["lb"].queued, WAIT_S)
+    balancer.is_stuck = False
+    async with running(new_node(2), handlers):
+        await balancer.has(1, 2)
+
+
+async def test_departure_whose_script_is_terminated_with_the_agent_is_repeated(balancer, monkeypatch):
+    """By default, systemd sends SIGTERM to all processes of a service."""
+    handlers = table(name="lb", script="kill $$")
+    node = new_node()
+    async with running(node, handlers):
+        await balancer.has(1, 2, 3)
+        monkeypatch.setattr(script, "run_script", run_real_script)
+        for count, number in enumerate((2, 3), 1):
+            node.set_status(number, Status.LEFT)
+            await until(lambda count=count: node.handler_stats["lb"].failed == count, WAIT_S)
+    monkeypatch.setattr(script, "run_script", balancer.run_script)
+    async with running(new_node(1), handlers):
+        await balancer.has(1, 2)  # the agent outlived the run for n2, so that was an ordinary failure
