@@ -55,7 +55,7 @@ class LedgerFile:
 
     def __init__(self, data_dir: Path) -> None:
         self._path = data_dir / FILE_NAME
-        # The rows need no limit of their own: the member list and the handlers' queues bound them.
+        # A row ends with its member, once the handlers have caught up. A limit would lose departures.
         self._rows = DiskQueue(self._path, lambda *_: True, _CONSEQUENCE, replaces_damaged=True)
         self._is_overdue = False
 
