@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 import shoal
 from shoal.agent.dry_run import check_on_this_machine
-from shoal.cli.init import init
+from shoal.cli.root import shoal as command
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.startup import bring_up, open_node
@@ -30,7 +30,7 @@ def config(tmp_path):
 
 @pytest.fixture
 def key_file(tmp_path):
-    assert CliRunner().invoke(init, [str(tmp_path / "prod")]).exit_code == 0
+    assert CliRunner().invoke(command, ["init", str(tmp_path / "prod")]).exit_code == 0
     return tmp_path / "prod/cluster.key"
 
 

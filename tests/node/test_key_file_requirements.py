@@ -7,8 +7,7 @@ import trio
 from click.testing import CliRunner
 
 import shoal
-from shoal.cli.config import config as config_command
-from shoal.cli.init import init
+from shoal.cli.root import shoal as command
 from shoal.node.cluster.operator_key import OperatorKeyRequired
 from shoal.node.config.load import load_config
 from shoal.node.startup import bring_up, open_node
@@ -28,7 +27,7 @@ class Site:
 
     def __init__(self, directory, *flags):
         self.directory = directory
-        assert CliRunner().invoke(init, [str(directory / "prod"), *flags]).exit_code == 0
+        assert CliRunner().invoke(command, ["init", str(directory / "prod"), *flags]).exit_code == 0
         self.key_file = directory / "prod/cluster.key"
         self.ca = directory / "prod/ca.pem"
         self.operator_key = format_public_key(read_signing_key(directory / "prod/operator.key").public_key)
@@ -43,7 +42,7 @@ class Site:
 
     async def predict(self, name, settings, *words):
         environ = self.environ(name, settings)
-        return await trio.to_thread.run_sync(lambda: CliRunner().invoke(config_command, words, env=environ))
+        return await trio.to_thread.run_sync(lambda: CliRunner().invoke(command, ["config", *words], env=environ))
 
     async def start(self, name="n1", **settings):
         """Start and stop a node, and return its operator key."""
