@@ -25,6 +25,9 @@ class ServiceCountsAnswer(TypedDict):
     """Present if its definitions name tags that must each have a passing instance."""
     datacenter: NotRequired[str]
     """Present if only the instances in this datacenter are counted."""
+    state: NotRequired[str]
+    """The service's state in one datacenter: `passing`, `degraded`, `down`, `unknown`, `maintenance` or `uncounted`.
+    If there is `by_datacenter`, it is given there."""
 
 
 class ServiceAnswer(ServiceCountsAnswer):

@@ -205,8 +205,8 @@ def list_services(facade: Facade) -> Steps[Fields]:
     """Return all services by name, each a `ServiceAnswer`; each instance is counted once, by its status."""
     catalog = facade.catalog
     datacenters = datacenter_names(catalog, catalog.datacenters())
-    services = yield from summarize_services(catalog, by_datacenter=len(datacenters) > 1)
     health = yield from facade.catalog_metrics.read_health()
+    services = yield from summarize_services(catalog, health, by_datacenter=len(datacenters) > 1)
     problems = yield from list_problems(health, catalog.datacenter.lower())
     return {
         "services": JsonList(services) if services else NO_SERVICES,
