@@ -4,16 +4,20 @@ The agent sends it as an entry's `summary`. The command calls the function itsel
 """
 
 from shoal.api.answers.journal import JournalEntryAnswer
+from shoal.protocol.escape import escape
 
 
 def summarize_entry(entry: JournalEntryAnswer) -> str:
-    """Describe an entry in one line. Its times are left out, because they depend on the reader's time zone."""
+    """Describe an entry in one line. Its times are left out, because they depend on the reader's time zone.
+
+    Names and reasons can contain any character, so unprintable ones and backslashes are escaped.
+    """
     summary = f"{_subject(entry)} {entry['text']}"
     if "reason" in entry:
         summary += f": {entry['reason']}"
     if "via" in entry:
         summary += f" [{_requester(entry)}]"
-    return summary
+    return escape(summary)
 
 
 def _subject(entry: JournalEntryAnswer) -> str:

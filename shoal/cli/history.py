@@ -110,7 +110,7 @@ def _print_entries(entries: Sequence[JournalEntryAnswer], *, shows_all_evidence:
     for entry in entries:
         if day != (day := _local(entry["time"], "%a %Y-%m-%d %Z")):
             click.secho(day, bold=True)
-        text = escape(_describe(entry))
+        text = _describe(entry)
         color = STATUS_STYLES.get(entry.get("status", ""))
         text = click.style(text, fg=color) if color else text
         print_text(f"{_local(entry['time'], '%H:%M:%S')}  {escape(entry['kind']):<7}  {text}", TEXT_COLUMN)

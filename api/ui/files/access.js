@@ -114,7 +114,8 @@ function protections(security) {
 function showLicense({ license }) {
   if (!license) return make("p", { class: "hint" }, "Open license: no seat limit and no expiry date.");
   const plain = Object.entries(license).filter(([, value]) => value !== null && typeof value !== "object");
-  return make("dl", {}, terms(plain.map(([key, value]) => [key.replaceAll("_", " "), localizeTimes(String(value))])));
+  const show = (key, value) => (key.endsWith("_at") ? localizeTimes(value) : String(value));
+  return make("dl", {}, terms(plain.map(([key, value]) => [key.replaceAll("_", " "), show(key, value)])));
 }
 
 function showKeys({ keys }) {

@@ -1,7 +1,7 @@
 // Health checks, as the Services tab and the member panel show them.
 
 import { byName, counted, make, statusMark } from "./dom.js";
-import { localizeTimes, timestamp } from "./time.js";
+import { timestamp } from "./time.js";
 
 /** The check that mirrors a member's status. The API gives it Consul's ID, name and output. */
 const MEMBER_CHECK_ID = "serfHealth";
@@ -45,7 +45,7 @@ export function failureOf(member, explanation, isUnconfirmed) {
   if (member?.status !== "failed") return null;
   if (isUnconfirmed) return { when: `${member.name} is unreachable from this node.`, why: "It may be running.", isUnconfirmed };
   const verdict = explanation?.entries?.findLast((entry) => entry.status === "failed");
-  const why = verdict ? `It ${localizeTimes(verdict.text)}.` : "";
+  const why = verdict ? `It ${verdict.text}.` : "";
   // A member that was already gone when this node started has no known time of failure.
   // Only the verdict identifies that case, so without one the time is an upper bound.
   let relation = "by";

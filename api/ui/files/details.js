@@ -7,7 +7,7 @@ import { EXTERNAL, parseExternalId } from "./external.js";
 import { reinstatement } from "./former.js";
 import { link } from "./location.js";
 import { prose } from "./prose.js";
-import { ago, localizeTimes, readTime, timestamp } from "./time.js";
+import { ago, readTime, timestamp } from "./time.js";
 
 export class DetailsView {
   #place;
@@ -240,14 +240,14 @@ function facts(member, mark) {
 
 function recorded(entries) {
   return make("ol", { class: "story" }, entries.map((entry) => make(
-    "li", {}, make("div", { class: "soft" }, timestamp(readTime(entry.time))), localizeTimes(entry.text),
+    "li", {}, make("div", { class: "soft" }, timestamp(readTime(entry.time))), entry.text,
   )));
 }
 
 function evidence(story) {
   if (!story.entries.length) return make("p", { class: "hint" }, "No events are recorded for this member.");
   return make("ol", { class: "story" }, story.entries.toReversed().map((entry) => make(
-    "li", {}, make("div", { class: "soft" }, timestamp(readTime(entry.time)), " ", statusMark(entry.status)), localizeTimes(entry.text),
+    "li", {}, make("div", { class: "soft" }, timestamp(readTime(entry.time)), " ", statusMark(entry.status)), entry.text,
     entry.paths.length ? make("ul", {}, entry.paths.map((path) => make("li", {}, path))) : null,
     entry.awareness ? make("div", { class: "hint" }, `This node was degraded at the time (awareness ${entry.awareness})`) : null,
   )));

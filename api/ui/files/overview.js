@@ -10,6 +10,8 @@ import { localizeTimes, readTime, timestamp } from "./time.js";
 const NAMES_MAX = 12;
 /** Their summaries name checks, external nodes or tokens, which can contain backticks. */
 const KINDS_WITH_OTHER_NAMES = ["node-check-failing", "token-expiring"];
+/** Their summaries give a time in UTC. In any other, what looks like a time is part of a name. */
+const KINDS_WITH_TIMES = ["certificate-expiring", "ca-not-valid"];
 const HEADLINES = {
   healthy: "The cluster is healthy",
   degraded: "The cluster is degraded",
@@ -71,7 +73,7 @@ export class OverviewView {
         tally("Services", report.services, (health) => link("services", "", { health }), { isPartial, isKnown: hasServices }),
       ),
       findings.length ? [make("h3", {}, "Problems"), make("ul", { class: "findings" }, findings.map((one) => finding(one, external)))] : null,
-      notes.length ? [make("h3", {}, "Notes"), make("ul", { class: "notes" }, notes.map((note) => make("li", {}, localizeTimes(note))))] : null,
+      notes.length ? [make("h3", {}, "Notes"), make("ul", { class: "notes" }, notes.map((note) => make("li", {}, note)))] : null,
       names("Did not respond", report.unresponsive, memberLink),
       names("Cannot report", report.outdated, memberLink),
       make("p", {}, make("a", { href: link("timeline", "", { range: "24h" }) }, "See what happened in the last 24 hours")),
@@ -96,11 +98,12 @@ function tally(title, counts, href, { isPartial, isKnown = true }) {
 
 function finding({ kind, severity, summary, advice, members, services }, external) {
   const quotesUsers = services.length > 0 || KINDS_WITH_OTHER_NAMES.includes(kind);
-  const title = quotesUsers ? summaryProse(localizeTimes(summary)) : prose(localizeTimes(summary), members);
+  const text = KINDS_WITH_TIMES.includes(kind) ? localizeTimes(summary) : summary;
+  const title = quotesUsers ? summaryProse(text) : prose(text, members);
   return make(
     "li", { class: "finding", "data-kind": kind, "data-status": severity },
     make("div", { class: "heading" }, make("strong", {}, title), badge(severity)),
-    make("p", {}, prose(localizeTimes(advice))),
+    make("p", {}, prose(advice)),
     make(
       "div", { class: "concerned" },
       names("Services", services, (name) => link("services", name)),

@@ -21,7 +21,7 @@ export function timestamp(unixSeconds) {
   return new Date((unixSeconds + zoneOffset(unixSeconds)) * 1000).toISOString().slice(0, 19).replace("T", " ");
 }
 
-/** Rewrite the RFC 3339 timestamps in a text from the API. */
+/** Rewrite the RFC 3339 timestamps in a text from the API. Never pass what users wrote, since a name can contain one. */
 export function localizeTimes(text) {
   return text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (moment) => (readTime(moment) ? timestamp(readTime(moment)) : moment));
 }

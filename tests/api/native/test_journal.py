@@ -83,6 +83,18 @@ async def test_renamed_instance_is_found_by_both_names():
     assert [one["summary"] for one in await entries(view, "name=green")] == summaries[1:]
 
 
+@pytest.mark.parametrize(
+    ("id", "shown"),
+    [("a\nb", r"a\nb"), ("a\r\u2028\x1bb", r"a\r\u2028\x1bb"), (r"a\nb", r"a\\nb"), ("Zürich 1", "Zürich 1")],
+)
+async def test_summary_is_one_line(id, shown):
+    view = MemoryNode()
+    view.add_remote("n2", remote_service(id, "web"))
+    report_changes(view)
+    [entry] = await entries(view, "name=web")
+    assert (entry["id"], entry["summary"]) == (id, f"web ({shown}) on n2 was registered")
+
+
 async def test_pages_neither_skip_nor_repeat_while_entries_arrive():
     view = MemoryNode(9)
     app, expected, found, cursor = make_app(view), await entries(view), [], ""
