@@ -184,10 +184,6 @@ class NodeAnswer(NodeHealthAnswer):
     """Present and true while the node serves its local view, because it has not synced or is cut off."""
 
 
-NO_DNS_NAME = "cannot be looked up in DNS"
-"""Part of a warning in `RegistrationAnswer`. Clients recognize the warning by it."""
-
-
 class RegistrationAnswer(TypedDict):
     """A service that is registered on this node."""
 
@@ -204,6 +200,8 @@ class RegistrationAnswer(TypedDict):
     """The service's own checks."""
     warnings: NotRequired[Sequence[str]]
     """After a registration, the keys of its checks that had no effect, and a name that DNS cannot resolve."""
+    warning_kinds: NotRequired[Sequence[str]]
+    """The kind of each warning, in the same order: `definition`, or `no-dns-name` if DNS cannot resolve the name."""
 
 
 class RegistrationsAnswer(TypedDict):

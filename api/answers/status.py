@@ -1,12 +1,29 @@
 """The cluster's health."""
 
 from collections.abc import Mapping, Sequence
-from typing import Final, Literal, TypedDict
+from enum import StrEnum
+from typing import Literal, NotRequired, TypedDict
 
 from shoal.api.answers.times import Moment
 
-LOSS_NOTE_PREFIX: Final = "Packet loss"
-"""Starts each note about lost packets. The headlines of `shoal status` and of the dashboard mention such a note."""
+
+class NoteKind(StrEnum):
+    """What a note is about. The values appear in the API."""
+
+    PACKET_LOSS = "packet-loss"
+    NOT_ASKED = "not-asked"
+    NOT_SYNCED = "not-synced"
+    MAINTENANCE = "maintenance"
+    RESTARTING = "restarting"
+    OUTPUT_DELAYED = "output-delayed"
+    DOMAINS_UNSIGNED = "domains-unsigned"
+    ACL_DIFFERS = "acl-differs"
+    HOSTS_REJECTED = "hosts-rejected"
+    STOP_GRACE_DIFFERS = "stop-grace-differs"
+    FAILURE_EXCUSED = "failure-excused"
+    DATACENTERS = "datacenters"
+    FAILOVER_UNKNOWN = "failover-unknown"
+    SERVICES_HIDDEN = "services-hidden"
 
 
 class FindingAnswer(TypedDict):
@@ -46,6 +63,8 @@ class StatusAnswer(TypedDict):
     """Critical ones first."""
     notes: Sequence[str]
     """Conditions that are not problems, such as maintenance."""
+    note_kinds: NotRequired[Sequence[str]]
+    """The kind of each note, in the same order, such as `packet-loss` or `maintenance`. More kinds may be added."""
     asked: int
     """The live members that were asked for a report, including this node."""
     not_asked: int

@@ -44,7 +44,7 @@ def incomplete_reason(facade: Facade) -> str:
     has_all = completeness.missing() and all(map(facade.catalog.lists_as_failed, completeness.missing()))
     # Omitting a target says that it does not exist.
     result = Result.ORDINARY if has_all else Result.NOTHING
-    return facade.away_reason or completeness.decide(Api.NATIVE, result).error
+    return str(facade.absence) or completeness.decide(Api.NATIVE, result).error
 
 
 def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:

@@ -68,7 +68,7 @@ def serf_group(facade: Facade) -> dict[str, str]:
         "intent_queue": "0",
         "query_time": "0",
         "query_queue": "0",
-        **({"partial": "true", "isolated": str(completeness.is_isolated).lower()} if is_partial else {}),
+        **({"partial": "true", "isolated": str(completeness.has_lost_cluster).lower()} if is_partial else {}),
     }
 
 

@@ -101,7 +101,7 @@ class ClusterRoutes(Handlers):
         if facade.catalog.completeness.is_partial:
             fields |= {
                 "partial": True,
-                "isolated": facade.catalog.completeness.is_isolated,
+                "isolated": facade.catalog.completeness.has_lost_cluster,
                 "missing": facade.catalog.missing(),
             }
         members = yield from self._members.choose(is_wanted, query.is_pretty)

@@ -11,5 +11,7 @@ Read in this order:
     file       opening `journal.db`, and replacing it if it is damaged
     spool      a cheap copy of the queue on disk, between transactions
 
+`older_entries` gives the entries of earlier releases the fields that they lack.
+
 The node never depends on its journal. Only a search raises an error.
 """

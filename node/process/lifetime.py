@@ -15,14 +15,12 @@ from contextlib import contextmanager
 from copy import copy
 from enum import Enum, auto
 from functools import wraps
-from typing import Any, Concatenate, Final, Protocol, Self
+from typing import Any, Concatenate, Protocol, Self
 
 import trio
 
 from shoal.node.process.crash import describe_crash, log_crash
 from shoal.protocol.error import lone_error
-
-STOPPED: Final = "the node has stopped"
 
 
 class NodeEnded(Exception):
@@ -31,16 +29,24 @@ class NodeEnded(Exception):
     If an internal error has ended the node, that error is the `__cause__`.
     """
 
+    _is_plain_stop = False
+
     def __copy__(self) -> Self:
         """Return an error that can get a traceback of its own. The default would lose the cause."""
         error = type(self)(*self.args)
         error.__cause__ = self.__cause__
+        error._is_plain_stop = self._is_plain_stop
         return error
 
 
 def is_crash(error: BaseException) -> bool:
     """Return whether an error reports that an internal error has ended a node."""
     return isinstance(error, NodeEnded) and error.__cause__ is not None
+
+
+def is_plain_stop(error: NodeEnded) -> bool:
+    """Return whether an error only reports a call to a node that had stopped in the normal way."""
+    return error._is_plain_stop
 
 
 class Phase(Enum):
@@ -158,7 +164,9 @@ class Lifetime:
     def closed_error(self) -> NodeEnded:
         """Return the error for a call to a closed node."""
         if self.error is None:
-            return NodeEnded(STOPPED)
+            error = NodeEnded("the node has stopped")
+            error._is_plain_stop = True
+            return error
         return copy(self.error)
 
     def crash_error(self) -> NodeEnded | None:

@@ -38,7 +38,7 @@ from shoal.protocol.catalog.loss import REMEMBERED, Loss, dismissal_key
 from shoal.protocol.swim.effects import Change
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.peer_table import LIVE
-from shoal.protocol.swim.values.evidence import REMOVED_NOTE
+from shoal.protocol.swim.values.evidence import Cause
 from shoal.protocol.ulid import MemberId
 
 SETTLE_INTERVALS: Final = 30
@@ -145,7 +145,7 @@ class LossGuesses:
 
     def handle_reaped(self, change: Change) -> None:
         """Discard the guesses about a member that the cluster removed while this node was away."""
-        if change.evidence is not None and change.evidence.note == REMOVED_NOTE:
+        if change.cause is Cause.REMOVED:
             for guess in [one for one in self._records.guesses.values() if one.owner == change.id]:
                 self._records.discard(guess.key)
 

@@ -2,6 +2,7 @@
 
 import logging
 import os
+from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,11 +20,23 @@ if TYPE_CHECKING:
     from shoal.node.tls.x509 import Issuer
 
 KEY_FILE_NAME = "ca.key"
-NO_SIGNER = "no live member has the CA's key"
-OUT_OF_CONTACT = "this node is not in contact with its whole cluster, and has not found a signer"
-"""Replaces `NO_SIGNER` while a signer may be running among the members that this node does not see."""
 
 _log = logging.getLogger("shoal.tls")
+
+
+class SignerAbsence(Enum):
+    """Why a host has no signer to ask for a certificate."""
+
+    NO_SIGNER = auto()
+    OUT_OF_CONTACT = auto()
+    """A signer may be running among the members that this node does not see."""
+
+    @property
+    def sentence(self) -> str:
+        """The message for this node's operator."""
+        if self is SignerAbsence.NO_SIGNER:
+            return "no live member has the CA's key"
+        return "this node is not in contact with its whole cluster, and has not found a signer"
 
 
 class Authority(msgspec.Struct, frozen=True):

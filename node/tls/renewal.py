@@ -35,7 +35,7 @@ from shoal.node.storage.error import describe_os_error
 from shoal.node.storage.file import replace_file
 from shoal.node.storage.file_access import explain_exposure, explain_owner
 from shoal.node.storage.new_files import HOST_CERTIFICATE_FILE_NAME
-from shoal.node.tls.authority import NO_SIGNER, OUT_OF_CONTACT
+from shoal.node.tls.authority import SignerAbsence
 from shoal.node.tls.host_file import decode_host_file, encode_host_file
 from shoal.node.tls.request import LISTENERS_MAX, QUERY_NAME, decode_response, encode_request, is_certifiable
 from shoal.node.tls.signer import Signer, is_signer, owns_dns_name, subject_of
@@ -78,6 +78,14 @@ type _Stored = tuple[HostCertificate, list[HostCertificate]]
 _log = logging.getLogger("shoal.tls")
 
 
+class _NobodyToAsk(InvalidRequest):
+    """Raised when no live member is a signer."""
+
+    def __init__(self, absence: SignerAbsence) -> None:
+        super().__init__(absence.sentence)
+        self.absence = absence
+
+
 class Renewal:
     """This host's certificate.
 
@@ -85,6 +93,7 @@ class Renewal:
         path: The file with the current certificate and its key.
         on_change: Called when that file has changed.
         failure: Why the last renewal failed. Empty if it succeeded.
+        signer_absence: The cause of that failure, if there was no signer to ask.
         failing_since: When renewals began to fail, on Trio's clock.
         may_miss_members: Returns whether the cluster may have live members that this node does not list as live.
         offered_host: The IP address that this host tells Prometheus to scrape. Empty for the advertised one, or none.
@@ -109,6 +118,7 @@ class Renewal:
         self.path = data_dir / HOST_CERTIFICATE_FILE_NAME
         self.on_change: Callable[[], None] = lambda: None
         self.failure = ""
+        self.signer_absence: SignerAbsence | None = None
         self.failing_since = 0.0
         self.offered_host = ""
         self.may_miss_members = may_miss_members
@@ -303,11 +313,13 @@ class Renewal:
             try:
                 await self._renew()
             except InvalidRequest as error:
+                self.signer_absence = error.absence if isinstance(error, _NobodyToAsk) else None
                 self._record_failure(str(error))
                 await self._wait_to_retry(retry_s * self._rng.uniform(0.5, 1.0))
-                has_asked_nobody = self.failure in (NO_SIGNER, OUT_OF_CONTACT)
+                has_asked_nobody = self.signer_absence is not None
                 retry_s = min(2 * retry_s, NO_SIGNER_RETRY_S_MAX if has_asked_nobody else RETRY_S_MAX)
         self.failure = ""
+        self.signer_absence = None
         self._logged_failure = ""
 
     def _record_failure(self, reason: str) -> None:
@@ -365,7 +377,9 @@ class Renewal:
     async def _ask_signers(self) -> None:
         """Ask until the certificate is complete, because signers differ in their versions and in what they reach."""
         signers = [member for member in self._engine.membership if member.is_live and is_signer(member)]
-        reason = OUT_OF_CONTACT if self.may_miss_members() else NO_SIGNER
+        if not signers:
+            raise _NobodyToAsk(SignerAbsence.OUT_OF_CONTACT if self.may_miss_members() else SignerAbsence.NO_SIGNER)
+        reason = ""
         was_granted = False
         for signer in self._rng.sample(signers, min(len(signers), SIGNERS_TRIED_MAX)):
             key = HostKey()

@@ -15,21 +15,21 @@ HOSTS_MAX: Final = 256
 """Hosts whose last mismatch is remembered."""
 
 
-class KeyMismatches:
-    """When each host last had another key, on the engine's clock."""
+class KeyMismatches[Peer]:
+    """When each host or address last had another key, on the engine's clock."""
 
     def __init__(self) -> None:
-        self._times: dict[str, float] = {}
+        self._times: dict[Peer, float] = {}
 
-    def record(self, now: float, host: str) -> None:
-        """Record a handshake that failed, whichever side began it."""
-        put_bounded(self._times, host, now, HOSTS_MAX, refresh=True)
+    def record(self, now: float, peer: Peer) -> None:
+        """Record a handshake that failed."""
+        put_bounded(self._times, peer, now, HOSTS_MAX, refresh=True)
 
-    def recent(self, since: float) -> dict[str, float]:
-        """Return the time of each host's last mismatch since a time, the latest first."""
-        return {host: at for host, at in reversed(self._times.items()) if at >= since}
+    def recent(self, since: float) -> dict[Peer, float]:
+        """Return the time of each peer's last mismatch since a time, the latest first."""
+        return {peer: at for peer, at in reversed(self._times.items()) if at >= since}
 
-    def find(self, host: str, since: float) -> float | None:
-        """Return the time of a host's last mismatch, unless it was before `since`."""
-        at = self._times.get(host)
+    def find(self, peer: Peer, since: float) -> float | None:
+        """Return the time of a peer's last mismatch, unless it was before `since`."""
+        at = self._times.get(peer)
         return at if at is not None and at >= since else None

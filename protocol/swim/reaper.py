@@ -22,7 +22,7 @@ from shoal.protocol.swim.member_events import MemberEvent
 from shoal.protocol.swim.members.datacenters import datacenter_in
 from shoal.protocol.swim.members.member import Member
 from shoal.protocol.swim.timers import Timer
-from shoal.protocol.swim.values.evidence import REMOVED_NOTE, Cause
+from shoal.protocol.swim.values.evidence import Cause
 from shoal.protocol.ulid import MemberId
 
 PREDECESSORS_MAX = 8
@@ -124,7 +124,7 @@ class Reaper:
         """Remove a member that the cluster has removed, if it has failed here and this node does not vouch for it."""
         member = self._context.membership.get(id)
         if member is not None and not member.is_live and id in self._context.unheard:
-            self._context.change(now, ChangeKind.REAP, member, note=REMOVED_NOTE)
+            self._context.change(now, ChangeKind.REAP, member, cause=Cause.REMOVED)
             self._forget(now, member, member.gone_at)
 
     def _forget(self, now: float, member: Member, gone_at: float, *, is_news: bool = False) -> None:

@@ -12,7 +12,7 @@ from shoal.node.cluster.enrollment import TokenRejected
 from shoal.node.cluster.seeds import JoinRefused
 from shoal.node.config.parse import ConfigError
 from shoal.node.process.crash import describe_crash, log_crash
-from shoal.node.process.lifetime import STOPPED, Lifetime, NodeEnded
+from shoal.node.process.lifetime import Lifetime, NodeEnded, is_plain_stop
 from shoal.node.runtime.shortage import find_shortage
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest, first_error, lone_error
@@ -51,7 +51,7 @@ def _is_permanent(failure: BaseException) -> bool:
     if isinstance(failure, JoinRefused | TokenRejected):
         return failure.is_permanent
     if isinstance(failure, NodeEnded):  # another process has taken over this node's identity
-        return str(failure) != STOPPED
+        return not is_plain_stop(failure)
     return isinstance(failure, ConfigError)
 
 

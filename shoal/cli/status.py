@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import click
 
-from shoal.api.native.answers import LOSS_NOTE_PREFIX, StatusAnswer
+from shoal.api.native.answers import NoteKind, StatusAnswer
 from shoal.cli.output import paint_status, print_json, print_pairs, print_text
 from shoal.cli.root import EXIT_FAILED
 from shoal.cli.session import Session, agent_command
@@ -40,7 +40,7 @@ def _print_status(answer: StatusAnswer) -> None:
     count = len(answer["findings"])
     verdict = answer["verdict"]
     problems = f"{count or 'no'} problem{'' if count == 1 else 's'}"
-    if any(note.startswith(LOSS_NOTE_PREFIX) for note in answer["notes"]):
+    if _has_packet_loss(answer):
         problems = f"{problems} and packet loss" if count else "packet loss and no other problems"
     painted = click.style(escape(verdict), fg=VERDICT_COLORS.get(verdict), bold=True)
     node = escape(answer["node"])
@@ -66,6 +66,12 @@ def _print_status(answer: StatusAnswer) -> None:
     for finding in answer["findings"]:
         print_text(paint_status(finding["severity"].ljust(INDENT)) + escape(finding["summary"]), INDENT)
         print_text(" " * INDENT + escape(finding["advice"]), 0)
+
+
+def _has_packet_loss(answer: StatusAnswer) -> bool:
+    if "note_kinds" in answer:
+        return NoteKind.PACKET_LOSS in answer["note_kinds"]
+    return any(note.startswith("Packet loss") for note in answer["notes"])  # the wording of Shoal 0.12.0
 
 
 def _counts(counts: Mapping[str, int]) -> str:

@@ -4,6 +4,7 @@ Nothing here runs until someone asks. The asking node then queries the members f
 its own member list and catalog. Causes are examined before their symptoms, so that each cause gives one finding.
 
     finding            the kinds of problem, with their severity and advice
+    causes             the causes that call for more specific advice
     report             what a member says about itself, and its encoding
     self_check         the problems that a node can see on its own
     survey             collecting and caching the reports
@@ -11,7 +12,6 @@ its own member list and catalog. Causes are examined before their symptoms, so t
     outages            noticing members that keep going down
     reachability       dead datacenters, failed, flapping and unreachable members, and faulty paths
     packet_loss        the notes that say where probes are being lost
-    wrong_key          advice for a host whose cluster key is rejected
     rejected_hosts     the note about hosts that lack the cluster key
     differences        settings and clocks that should agree
     datacenters        the note that lists them

@@ -5,9 +5,10 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Final
 
+from shoal.api.facade.status.causes import ProblemCause
 from shoal.api.facade.status.finding import Finding, Kind
 from shoal.node.node import Node
-from shoal.node.tls.authority import NO_SIGNER, key_locations, systemd_key_file
+from shoal.node.tls.authority import key_locations, systemd_key_file
 from shoal.protocol.error import InvalidRequest
 
 FINGERPRINT_SIZE: Final = 8
@@ -34,9 +35,8 @@ def ca_fingerprint(pem: str) -> str:
 
 def fit_advice(node: Node, finding: Finding, *, can_reload: bool) -> Finding:
     """Say how to make this node a signer, if the finding calls for one. Any host will do."""
-    if finding.kind not in (Kind.NO_SIGNER, Kind.CERTIFICATE_NOT_RENEWED) or node.authority is None:
-        return finding
-    if finding.kind == Kind.CERTIFICATE_NOT_RENEWED and NO_SIGNER not in finding.summary:
+    needs_signer = finding.kind == Kind.NO_SIGNER or finding.cause == ProblemCause.NO_SIGNER
+    if not needs_signer or node.authority is None:
         return finding
     if not can_reload:
         step = "restart its program"

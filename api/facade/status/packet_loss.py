@@ -21,7 +21,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from shoal.api.answers.status import LOSS_NOTE_PREFIX
 from shoal.api.facade.status.finding import Kind, list_names
 from shoal.api.facade.status.report import Report, short_id
 from shoal.node.runtime.scheduler import Steps
@@ -99,11 +98,11 @@ class Loss(NamedTuple):
     def describe(self, names: Mapping[str, str]) -> str:
         """Return the note, given the members' names by ID."""
         if not self.ids:
-            return f"{LOSS_NOTE_PREFIX}: {self.probes} of recent probes were lost. They do not single out one host."
+            return f"Packet loss: {self.probes} of recent probes were lost. They do not single out one host."
         who = list_names(names[id] for id in self.ids)
         place, probes = (f"at {who}", "to or from it") if len(self.ids) == 1 else (f"between {who}", "between them")
         evidence = f"{self.probes} of recent probes {probes} were lost, and {self.rest} of the others"
-        return f"{LOSS_NOTE_PREFIX} {place}: {evidence}."
+        return f"Packet loss {place}: {evidence}."
 
 
 class _Pool:

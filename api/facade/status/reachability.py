@@ -16,10 +16,16 @@ from typing import Final
 
 from shoal.api.facade.excuses import Excuse
 from shoal.api.facade.members import MemberView
-from shoal.api.facade.status.finding import EXITED_ADVICE, Finding, Kind, describe_duration, list_names
+from shoal.api.facade.status.finding import (
+    EXITED_ADVICE,
+    OTHER_KEY_ADVICE,
+    Finding,
+    Kind,
+    describe_duration,
+    list_names,
+)
 from shoal.api.facade.status.outages import FLAP_WINDOW_S, FLAPS_MIN, Outages
 from shoal.api.facade.status.report import Report
-from shoal.api.facade.status.wrong_key import FAILED_ADVICE
 from shoal.node.clock import MINUTE_S
 from shoal.node.runtime.host import wall_time
 from shoal.node.transport.path_check import Reach
@@ -152,7 +158,7 @@ def _failed_finding(members: Sequence[MemberView], outages: Outages) -> Finding:
     finding = _finding(Kind.MEMBER_FAILED, members, f"failed {_describe_when(members)}.")
     if mismatched := [member.name for member in members if outages.has_other_key(member.id)]:
         evidence = f"Since then, a node at the IP address of {list_names(mismatched)} has used another cluster key."
-        advice = FAILED_ADVICE if len(mismatched) == len(members) else ""
+        advice = OTHER_KEY_ADVICE if len(mismatched) == len(members) else ""
         return replace(finding, summary=f"{finding.summary} {evidence}", specific_advice=advice)
     if all(outages.has_exited(member.id) for member in members):
         return replace(finding, specific_advice=EXITED_ADVICE)

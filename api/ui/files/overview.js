@@ -55,7 +55,7 @@ export class OverviewView {
     const { findings, notes, not_asked: notAsked } = report;
     const hasServices = this.#catalog.isKnown;
     const isPartial = !!this.#cluster.about.partial;
-    const hasLoss = notes.some((note) => note.startsWith("Packet loss"));
+    const hasLoss = report.note_kinds.includes("packet-loss");
     const withoutFindings = hasLoss ? "Packet loss and no other problems" : "No problems";
     this.#verdict.replaceChildren(statusMark(verdict, HEADLINES[verdict]));
     this.#checked.replaceChildren(

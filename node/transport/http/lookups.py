@@ -38,7 +38,7 @@ LOCALHOST: Final = b"localhost"
 _Key = tuple[bytes | None, int, int, int, int]
 """The arguments of `getaddrinfo`, except for the port."""
 
-_is_isolated: ContextVar[bool] = ContextVar("shoal-isolated-lookups", default=False)
+_uses_own_resolver: ContextVar[bool] = ContextVar("shoal-isolated-lookups", default=False)
 
 
 @contextmanager
@@ -46,11 +46,11 @@ def isolated_lookups() -> Iterator[None]:
     """Isolate the lookups that Trio makes in this block, unless the program has installed a resolver of its own."""
     installed = trio.socket.set_custom_hostname_resolver(None)
     trio.socket.set_custom_hostname_resolver(installed or _Resolver())
-    token = _is_isolated.set(True)
+    token = _uses_own_resolver.set(True)
     try:
         yield
     finally:
-        _is_isolated.reset(token)
+        _uses_own_resolver.reset(token)
 
 
 class _Lookup:
@@ -80,7 +80,7 @@ class _Resolver(trio.abc.HostnameResolver):
         proto: int = 0,
         flags: int = 0,
     ) -> list[Any]:
-        if not _is_isolated.get():
+        if not _uses_own_resolver.get():
             ask = partial(socket.getaddrinfo, host, port, family, type, proto, flags)
             return await trio.to_thread.run_sync(ask, abandon_on_cancel=True)
         key = (host, family, type, proto, flags)

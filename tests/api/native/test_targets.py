@@ -182,7 +182,7 @@ async def test_an_isolated_node_lists_its_lost_members_and_then_fails_rather_tha
         view.set_status(number, Status.SUSPECT)
         engine.suspicions.declare_failed(view._tick(), identity(number).id)
         view.node.driver.perform(engine.context.drain())
-    assert view.catalog.completeness.is_isolated
+    assert view.catalog.completeness.has_lost_cluster
     assert await addresses(view) == ["127.0.0.1:82", "127.0.0.1:83"]
     assert (await fetch(view, "GET", f"{PATH}?service=unknown")).status == 503
     engine.reaper.handle_timer(view._tick(2 * view.config.reap_after), identity(2).id)

@@ -47,10 +47,16 @@ def test_incomplete_check_exits_with_1(agent, run):
 def test_headline_mentions_packet_loss(agent, run, member_status, not_asked, code):
     answer = trio.run(status_with, member_status) | {"not_asked": not_asked}
     note = Loss(("id",), Count(80, 32), Count(40)).describe({"id": "n3"})
-    for notes in ([note], ["Restarting: n3."]):
-        agent.answer("GET /v1/cluster/status", answer | {"notes": notes})
+    del answer["note_kinds"]  # an agent of 0.12.0 sends none
+    for fields, has_loss in (
+        ({"notes": ["Any text."], "note_kinds": ["packet-loss"]}, True),
+        ({"notes": [note], "note_kinds": ["restarting"]}, False),
+        ({"notes": [note]}, True),
+        ({"notes": ["Restarting: n3."]}, False),
+    ):
+        agent.answer("GET /v1/cluster/status", answer | fields)
         result = run("status")
         headline = " ".join(result.stdout.partition("Members")[0].split())
         assert result.exit_code == code
-        assert ("packet loss" in headline) == (note in notes)
-        assert ("no problems" in headline) == (note not in notes and not answer["findings"])
+        assert ("packet loss" in headline) == has_loss
+        assert ("no problems" in headline) == (not has_loss and not answer["findings"])
