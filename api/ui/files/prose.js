@@ -20,8 +20,3 @@ export function prose(text, names = []) {
 export function summaryProse(text) {
   return withCode(text, SUMMARY_CODE);
 }
-
-/** Return such a summary for a tooltip, which cannot show code. */
-export function summaryText(text) {
-  return text.split(SUMMARY_CODE).join("");
-}

@@ -1,5 +1,5 @@
 // The present state of each service in each datacenter. The node makes the judgment, as it does for `shoal status`,
-// and sends it as the `problems` of its service list. Names that differ only in case are one service.
+// and sends it with its service list. Names that differ only in case are one service.
 
 import { HEALTH } from "./checks.js";
 import { readTime } from "./time.js";
@@ -40,7 +40,6 @@ export function readVerdicts({ services, datacenters, problems = [] }) {
   for (const verdict of verdicts.values()) {
     verdict.spellings = spellings.get(verdict.id) ?? [];
     verdict.name = verdict.spellings.length === 1 ? verdict.spellings[0] : verdict.id;
-    verdict.state ??= stateWithoutProblem(verdict.counts);
   }
   return [...verdicts.values()];
 }
@@ -52,16 +51,12 @@ function emptyVerdict(id, datacenter) {
 
 function add(verdict, part) {
   const union = (one, other = []) => [...new Set([...one, ...other])];
+  verdict.state = part.state;
   for (const status of HEALTH) verdict.counts[status] += part[status];
   verdict.counts.critical -= part.maintenance; // the API counts these instances as both
   verdict.tags = union(verdict.tags, part.tags);
   verdict.requiredTags = union(verdict.requiredTags, part.required_tags);
   verdict.reasons = union(verdict.reasons, part.maintenance_reasons);
-}
-
-function stateWithoutProblem({ passing, warning, critical }) {
-  if (passing) return "passing";
-  return warning || critical ? NOT_COUNTED : "maintenance";
 }
 
 /** Return the state of each service's worst datacenter, by its ID. */

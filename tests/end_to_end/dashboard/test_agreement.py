@@ -76,6 +76,11 @@ def expect_text(page: Page, selector: str, *parts: str) -> None:
     page.wait(f"{list(parts)!r}.every((part) => document.querySelector({selector!r})?.innerText.includes(part))")
 
 
+def count_outages(agent: AgentProcess) -> int:
+    """Count the history's entries in which a service went down."""
+    return sum(entry.get("status") == "down" for entry in agent.client().search_journal(kinds=["service"])["entries"])
+
+
 def isolate_seed(cluster: Cluster) -> None:
     """Freeze all other agents, which looks the same as a partition."""
     for agent in cluster.agents[1:]:
@@ -181,21 +186,22 @@ def test_lost_service_is_down_until_it_returns(page: Page, cluster: Cluster) -> 
     expect_text(page, "#services .cards", *explanation)
     expect_present(page, "db in dc2: down")
     expect_text(page, ".lanes", *explanation)
-    expect(page, "tr[data-kind=service] td:nth-child(3)", ["lost", "registered"])
+    expect(page, "tr[data-kind=service] td:nth-child(3):has(.event-mark)", ["lost", "registered"])
 
     register(n3, "db", 5432)
     expect_present(page, "db in dc2: passing")
-    page.wait("[...document.querySelectorAll('.lanes .down')].some((bar) => /Lost/.test(bar.textContent))")
+    page.wait("[...document.querySelectorAll('.lanes .down')].some((bar) => /lost/.test(bar.textContent))")
     put(n3, "agent/service/deregister/db-n3")
     expect_present(page, "db in dc2: ")
 
 
 def test_loss_before_the_time_range(page: Page, tmp_path: Path) -> None:
-    """It is drawn while it lasts, and after the service has returned, but not once the service is retired."""
+    """It is drawn while it lasts, and stays in the past after the service has returned or been retired."""
     with running_cluster(tmp_path, 1, *CONSUL) as cluster:
         crash_program(cluster, "db", "old")
         page.open(f"{cluster.seed.url}/ui/#services")
         expect(page, "[data-service]:has(.loss) th", ["db", "old"])
+        wait_until("both losses are recorded", lambda: count_outages(cluster.seed) == 2)
         # Move the clock so that the range begins just after the losses.
         page.evaluate("{ const begun = Date.now() + 1000; Date.now = () => begun + 300e3; }")
         click(page, "#tab-timeline")
@@ -204,8 +210,8 @@ def test_loss_before_the_time_range(page: Page, tmp_path: Path) -> None:
         page.evaluate("new Promise((resolve) => setTimeout(resolve, 2000))")
         assert cluster.seed.shoal("services", "deregister", "old").returncode == 0
         register(cluster.seed, "db", 5432)
-        expect_present(page, "db: passing")
-        expect(page, lanes("down"), ["db"])
+        expect_present(page, "db: passing", "old: ")
+        expect(page, lanes("down"), ["db", "old"])
 
 
 def test_service_with_required_tags(page: Page, tmp_path: Path) -> None:
@@ -249,8 +255,9 @@ def test_node_that_is_cut_off(page: Page, cluster: Cluster) -> None:
     expect(page, ".tally a[href$='health=down']", ["? down"])
     click(page, "#tab-members")
     expect(page, "tr[data-id] .status", ["unreachable"] * 3 + ["alive"])
-    expect_present(page, "db in dc2: unknown", "web in dc1: passing")
-    expect(page, lanes("unknown"), ["n2 in dc1", "n3 in dc2", "n4 in dc2", "db in dc2"])
+    # The history records nothing as fact while the node is cut off, because web may have instances that it cannot see.
+    expect_present(page, "db in dc2: unknown", "web in dc1: unknown")
+    expect(page, lanes("unknown"), ["n2 in dc1", "n3 in dc2", "n4 in dc2", "db in dc2", "web in dc1"])
     expect(page, f"{lanes('failed')}, #outage", [])
 
 

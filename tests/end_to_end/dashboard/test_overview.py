@@ -109,7 +109,7 @@ def test_service_is_down_only_once_its_last_instance_fails(page, tmp_path):
         for agent in cluster.agents:
             register(agent, "web", 80)
         page.open(f"{cluster.seed.url}/ui/#timeline")
-        expect(page, "#timeline tr[data-kind=service] td:nth-child(2)", ["web", "web"])
+        expect(page, "#timeline tr:has(.is-register) td:nth-child(2)", ["web", "web"])
         cluster.agent("n2").kill()
         expect(page, lanes("degraded"), ["web"])
         expect(page, lanes("down"), [])

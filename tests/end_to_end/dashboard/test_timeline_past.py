@@ -11,6 +11,7 @@ from shoal.simulations.processes.cluster import Cluster
 from tests.end_to_end.dashboard.page_checks import click, expect
 from tests.support.browser import CHROMIUM, Page
 from tests.support.consul_cluster import CONSUL, put
+from tests.support.polling import wait_until
 from tests.support.sample_services import consul
 
 pytestmark = [
@@ -45,6 +46,9 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
         put(seed, "agent/check/pass/service:pg-b")
         register(seed, "app", "green", "passing")
         assert seed.shoal("expect", "billing").returncode == 0
+        wait_until(
+            "the last state is recorded", lambda: seed.client().search_journal("billing", kinds=["service"])["entries"]
+        )
         yield seed
     finally:
         cluster.take_down()
@@ -109,7 +113,8 @@ def test_renamed_instance_keeps_its_past(page: Page, agent: AgentProcess) -> Non
 
 
 @pytest.mark.parametrize(
-    ("search", "subjects"), [("pg+critical", ["pg"]), ("CRITICAL+pg", ["pg"]), ("pg-b", ["pg"] * 3)]
+    ("search", "subjects"),
+    [("pg+critical&kind=check", ["pg"]), ("CRITICAL+pg&kind=check", ["pg"]), ("pg-b", ["pg"] * 3)],
 )
 def test_search_matches_words_and_instances(page: Page, agent: AgentProcess, search: str, subjects: list[str]) -> None:
     open_timeline(page, agent, f"q={search}")

@@ -1,4 +1,4 @@
-"""The journal and the node list hold what the dashboard's timeline needs to judge services in the past."""
+"""The journal says why an instance was removed, and the detailed node list has datacenters and the tags of roles."""
 
 import pytest
 import trio
