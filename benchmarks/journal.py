@@ -74,6 +74,7 @@ def _measure(directory: Path, size: int) -> list[Figure]:
 def _fill(retention: Retention, tables: Tables) -> None:
     """Fill every budget and the baseline. Short entries are the worst case, because a search pays for each row."""
     now = time.time()
+    tables.prepare_states(now)
     for budget in BUDGETS:
         count = int(retention.size * budget.share / ENTRY_SIZE_MIN)
         observations = []

@@ -1,7 +1,9 @@
 """The `history` command."""
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from operator import itemgetter
 
 import click
 
@@ -15,6 +17,7 @@ from shoal.protocol.escape import escape
 PAGE_MAX = 1_000
 """The most that an agent returns at once."""
 TEXT_COLUMN = len("00:00:00  service  ")
+STYLES = STATUS_STYLES | {"down": "red", "degraded": "yellow", "unstable": "yellow", "in-maintenance": "blue"}
 
 
 @click.command()
@@ -34,30 +37,41 @@ TEXT_COLUMN = len("00:00:00  service  ")
 def history(session: Session, name: str, since: str, until: str, kinds: tuple[str, ...], limit: int | None) -> None:
     """Show what this agent has recorded, oldest first. The history survives restarts.
 
-    It has changes to members, services and checks, administrative actions on this agent, and the periods when the
-    agent was not running. NAME selects a member, service, check or token, by name or ID.
+    It has changes to members, services and checks, when each service was down, administrative actions on this agent,
+    and the periods when the agent was not running. NAME selects a member, service, check or token, by name or ID.
 
     TIME is an age such as 12h or 2d, a local time such as 03:00 or "2026-11-21 03:00", or an RFC 3339 timestamp.
     """
     if limit is None:
         limit = 0 if since else 100
-    answer = _search(session, name, _as_timestamp(since), _as_timestamp(until), kinds, limit)
+    search = partial(
+        session.client.search_journal,
+        name,
+        since=_as_timestamp(since),
+        until=_as_timestamp(until),
+        kinds=kinds,
+        states=bool(name and since) and not session.as_json,
+    )
+    answer = _read_pages(search, limit)
     if session.as_json:
         print_json(answer)
         return
     oldest_first = answer["entries"][::-1]
+    opening = list(_opening_states(answer, name, _as_timestamp(until)))
+    if opening:  # if states have been recorded only since an upgrade, other entries come before them
+        oldest_first = sorted([*opening, *oldest_first], key=itemgetter("time"))
     _print_entries(oldest_first, shows_all_evidence=bool(name))
     for note in _notes(answer, name, since, kinds):
         print_text(escape(note), err=True)
 
 
-def _search(session: Session, name: str, since: str, until: str, kinds: tuple[str, ...], limit: int) -> JournalAnswer:
+def _read_pages(search: Callable[..., JournalAnswer], limit: int) -> JournalAnswer:
     """Return the last page that was needed, with the entries of all pages. A `limit` of 0 means all."""
     entries: list[JournalEntryAnswer] = []
     cursor = None
     while True:
         count = min(PAGE_MAX, limit - len(entries)) if limit else PAGE_MAX
-        page = session.client.search_journal(name, since=since, until=until, kinds=kinds, limit=count, cursor=cursor)
+        page = search(limit=count, cursor=cursor)
         entries += page["entries"]
         cursor = page["next"]
         is_last_page = cursor is None or not page["entries"]
@@ -66,11 +80,41 @@ def _search(session: Session, name: str, since: str, until: str, kinds: tuple[st
             return {**page, "entries": entries}
 
 
+def _opening_states(answer: JournalAnswer, name: str, until: str) -> Iterator[JournalEntryAnswer]:
+    """Yield a line for each state that a service had when the range began. An outage may have no entry within it."""
+    if "states" not in answer or answer["next"] is not None:
+        return
+    at = answer["states_at"]
+    if _is_after(at, until):  # states have been recorded only since then
+        return
+    blind = {state["datacenter"] for state in answer["states"] if not state["name"]}
+    for state in answer["states"]:
+        if state["name"] != name.lower():
+            continue
+        datacenter = state["datacenter"]
+        status = "unknown" if blind & {"*", datacenter} else state["status"]
+        wording = {"unknown": "unknown to this node", "in-maintenance": "in maintenance"}.get(status, status)
+        text = f"was {wording} {f'in {datacenter}' if datacenter else 'across the cluster'} at this time"
+        yield JournalEntryAnswer(
+            time=at, kind="service", event="service-state", name=state["name"], text=text, summary="", status=status
+        )
+
+
+def _is_after(moment: str, limit: str) -> bool:
+    """Compare two timestamps. The result is false if the limit is empty, or an age."""
+    import datetime as dt
+
+    try:
+        return dt.datetime.fromisoformat(moment) > dt.datetime.fromisoformat(limit)
+    except ValueError, TypeError:
+        return False
+
+
 def _notes(answer: JournalAnswer, name: str, since: str, kinds: tuple[str, ...]) -> Iterator[str]:
     """Yield the reasons why the output may be incomplete."""
     matches = answer["entries"]
     if name:  # the periods without records are returned for every name
-        matches = [entry for entry in matches if "until" not in entry]
+        matches = [entry for entry in matches if "until" not in entry and entry["event"] != "service-view"]
     if not matches:
         yield f"No matching entries. The journal goes back to {_local(answer['whole_since'], '%Y-%m-%d %H:%M')}."
     elif answer["next"] is not None:
@@ -111,7 +155,7 @@ def _print_entries(entries: Sequence[JournalEntryAnswer], *, shows_all_evidence:
         if day != (day := _local(entry["time"], "%a %Y-%m-%d %Z")):
             click.secho(day, bold=True)
         text = _describe(entry)
-        color = STATUS_STYLES.get(entry.get("status", ""))
+        color = STYLES.get(entry.get("status", ""))
         text = click.style(text, fg=color) if color else text
         print_text(f"{_local(entry['time'], '%H:%M:%S')}  {escape(entry['kind']):<7}  {text}", TEXT_COLUMN)
         if shows_all_evidence or entry["event"] == "member-failed":

@@ -8,7 +8,7 @@ import trio
 
 from shoal.node.config.config import Config
 from shoal.node.journal import recorder
-from shoal.node.journal.entry import Search
+from shoal.node.journal.entry import STATE_EVENT, VIEW_EVENT, Search
 from shoal.node.journal.journal import Journal
 from shoal.node.startup import open_node
 from shoal.protocol.catalog.service import Service
@@ -28,6 +28,7 @@ async def recorded(node, *awaited, since=0.0):
         while True:
             page = await node.history.search(Search(("member", "service", "check"), 100, since=since))
             found = [(entry["event"], entry["name"]) for entry in page.entries]
+            found = [one for one in found if one[0] not in (STATE_EVENT, VIEW_EVENT)]  # the tracker's
             if set(awaited) <= set(found):
                 return sorted(one for one in found if one[0] not in ("member-suspect", "member-alive"))
             await trio.sleep(0.05)

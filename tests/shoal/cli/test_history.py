@@ -36,6 +36,18 @@ def test_it_says_what_may_be_missing(agent, run):
     assert [part for part in ("No matching", "service, check, admin", "the disk is full") if part not in notes] == []
 
 
+@pytest.mark.parametrize(
+    ("blind", "state"), [("dc2", "down"), ("dc1", "unknown to this node"), ("*", "unknown to this node")]
+)
+def test_a_range_opens_with_the_state_of_the_named_service(agent, run, blind, state):
+    rows = [("web", "dc1", "down"), ("pg", "dc1", "passing"), ("", blind, "unknown")]
+    states = [dict(zip(("name", "datacenter", "status"), row, strict=True)) for row in rows]
+    respond(agent, states=states, states_at=TIME)
+    _, line = run("history", "Web", "--since", "1h").stdout.splitlines()
+    assert line.endswith(f"web was {state} in dc1 at this time")
+    assert run("history", "web", "--since", "2020-01-01", "--until", "2020-01-02").stdout == ""
+
+
 @pytest.mark.parametrize("text", ["0:00", "12:30", "23:59:59"])
 def test_a_time_of_day_is_its_latest_occurrence(text):
     moment = datetime.fromisoformat(_as_timestamp(text))
