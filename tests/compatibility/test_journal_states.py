@@ -8,8 +8,11 @@ import pytest
 from shoal.simulations.processes.agent_process import COMMAND
 from tests.compatibility.test_shared_directory import running
 from tests.support.polling import wait_until
+from tests.support.sample_services import consul
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
+
+FLAGS = ("--consul-http", "127.0.0.1:0")
 
 
 def history(agent, *arguments, command=COMMAND):
@@ -29,8 +32,8 @@ def states(agent):
 
 def set_status(agent, status):
     service = {"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}
-    assert agent.ask("PUT", "/v1/agent/service/register", body=service).status == 200
-    assert agent.ask("PUT", f"/v1/agent/check/{status}/service:web").status == 200
+    assert consul(agent).exchange("PUT", "/v1/agent/service/register", {}, service).status == 200
+    assert consul(agent).exchange("PUT", f"/v1/agent/check/{status}/service:web").status == 200
 
 
 def stop(agent):
@@ -45,12 +48,12 @@ def own_fields(found):
 
 
 def test_each_version_opens_and_shows_the_journal_of_the_other(tmp_path, released):
-    with running(tmp_path, released) as agent:
+    with running(tmp_path, released, *FLAGS) as agent:
         set_status(agent, "pass")
         first = entries(agent)
         stop(agent)
 
-    with running(tmp_path, COMMAND) as agent:
+    with running(tmp_path, COMMAND, *FLAGS) as agent:
         assert own_fields(entries(agent))[: len(first)] == own_fields(first)
         set_status(agent, "pass")
         wait_until("web has a state", lambda: states(agent) == ["passing"])
@@ -62,7 +65,7 @@ def test_each_version_opens_and_shows_the_journal_of_the_other(tmp_path, release
         assert "web is down in dc1: an instance on n1 is critical" in history(agent, "web", command=released)
         stop(agent)
 
-    with running(tmp_path, released) as agent:
+    with running(tmp_path, released, *FLAGS) as agent:
         assert own_fields(entries(agent))[: len(own_fields(second))] == own_fields(second)
         set_status(agent, "pass")
         rolled_back_at = entries(agent)[-1]["time"]
@@ -70,7 +73,7 @@ def test_each_version_opens_and_shows_the_journal_of_the_other(tmp_path, release
         assert "was registered" in history(agent, "web", "--since", "1h")
         stop(agent)
 
-    with running(tmp_path, COMMAND) as agent:
+    with running(tmp_path, COMMAND, *FLAGS) as agent:
         set_status(agent, "pass")
         wait_until("web has recovered", lambda: states(agent) == ["passing", "down", "passing"])
         lost, regained = [one for one in entries(agent) if one["event"] == "service-view"]

@@ -4,7 +4,7 @@ FILE is a .tar.xz with:
 
     n1/            the data directory of a killed agent that had joined with a join token. It has a journal, a live, a
                    failed and a left member, inherited settings, join tokens and cluster tokens. The newest journal
-                   entries are only in `journal.db-spool`
+                   entries are only in `journal.db-spool`. After 0.12.0, the journal also has states of services
     n1.backup      a backup, taken while that agent ran
     expected.json  the time of the kill, token secrets, what the agent served just before, the spooled entries and the
                    stored peer states
@@ -69,9 +69,10 @@ def peer_states(store: Any) -> dict[str, str]:
 
 
 def spooled_entries() -> list[dict[str, str]]:
-    """Return the entries that are in n1's spool but not in its journal database, as the checkout reads them."""
+    """Return the registrations that are in n1's spool but not in its journal database, as the checkout reads them."""
     spool = load("node.journal.spool").Spool(Path("n1/journal.db"))
-    return [{key: getattr(seen.entry, key) for key in SPOOLED_FIELDS} for seen in spool.read()]
+    registrations = [seen.entry for seen in spool.read() if seen.entry.event == "service-register"]
+    return [{key: getattr(entry, key) for key in SPOOLED_FIELDS} for entry in registrations]
 
 
 def fill_spool(peer: Agent) -> None:
