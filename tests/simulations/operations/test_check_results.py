@@ -29,7 +29,7 @@ async def history(machine, kind, id):
     """Return the entries about one subject, oldest first."""
     entries = (await machine.http(f"/v1/cluster/journal?kind={kind}")).json()["entries"]
     assert SECRET not in str(entries)
-    return [one for one in reversed(entries) if one["id"] == id]
+    return [one for one in reversed(entries) if one.get("id") == id]
 
 
 async def reasons(machine, id="c"):
