@@ -20,7 +20,9 @@ const PROTECTIONS = {
 
 export class AccessView {
   #protections = make("div", { class: "part" });
-  #parts = make("div");
+  #keys = make("div", { class: "part" });
+  #revoked = make("div", { class: "part" });
+  #license = make("div", { class: "part" });
   #status;
   #cluster;
   #former;
@@ -29,7 +31,7 @@ export class AccessView {
 
   /** `logIn` prompts for an admin token and resolves when the prompt closes. */
   constructor(place, cluster, status, former, changes, logIn) {
-    place.append(make("div", { class: "scroll" }, this.#protections, this.#parts));
+    place.append(make("div", { class: "scroll" }, this.#protections, this.#keys, this.#revoked, this.#license));
     this.#status = status;
     this.#cluster = cluster;
     this.#former = former;
@@ -39,12 +41,11 @@ export class AccessView {
 
   async render() {
     this.showProtections();
-    const parts = await Promise.all([
-      this.#part("Cluster keys", () => read("/v1/cluster/keys").then(showKeys), this.#offerRotation()),
-      this.#part("Revoked members", () => this.#listRevoked()),
-      this.#part("License", () => read("/v1/cluster/license").then(showLicense)),
+    await Promise.all([
+      this.#renderPart(this.#keys, "Cluster keys", () => read("/v1/cluster/keys"), showKeys, this.#offerRotation()),
+      this.#renderPart(this.#revoked, "Revoked members", () => this.#readRevoked(), (revoked) => this.#showRevoked(revoked)),
+      this.#renderPart(this.#license, "License", () => read("/v1/cluster/license"), showLicense),
     ]);
-    this.#parts.replaceChildren(...parts);
   }
 
   showProtections() {
@@ -55,10 +56,12 @@ export class AccessView {
     ]);
   }
 
-  async #part(title, load, action = null) {
+  /** `load` fetches the data that `show` draws. */
+  async #renderPart(part, title, load, show, action = null) {
     const response = this.#cluster.isStale ? Promise.reject(this.#cluster.error) : load();
-    const shown = await response.catch((error) => this.#refusal(error));
-    return make("div", { class: "part" }, make("h2", {}, title), shown, this.#cluster.isStale ? null : action);
+    const { data, error } = await response.then((data) => ({ data }), (error) => ({ error }));
+    const { isStale } = this.#cluster;
+    redraw(part, [data, error?.explanation, isStale], () => [make("h2", {}, title), error ? this.#refusal(error) : show(data), !isStale && action]);
   }
 
   #offerRotation() {
@@ -76,17 +79,22 @@ export class AccessView {
     }));
   }
 
-  async #listRevoked() {
-    const rows = [];
+  async #readRevoked() {
+    const revoked = [];
     for (const one of await readRevoked()) {
       // The node searches its journal for one request at a time. Without the journal, a row has only the ID.
-      const [last] = rows.length < LOOKUPS_MAX ? await this.#former.entries(one).catch(() => []) : [];
-      rows.push(make(
-        "tr", {}, make("th", { scope: "row" }, make("a", { href: link("security", "", { member: one.id }) }, last?.name ?? "unknown")),
-        make("td", {}, one.id), make("td", {}, localizeTimes(one.at)), make("td", {}, this.#issuerName(one.issuer)),
-        make("td", {}, this.#changes.offer(reinstatement(one.id, last, () => this.render()))),
-      ));
+      const [last] = revoked.length < LOOKUPS_MAX ? await this.#former.entries(one).catch(() => []) : [];
+      revoked.push({ id: one.id, at: one.at, issuer: this.#issuerName(one.issuer), last });
     }
+    return revoked;
+  }
+
+  #showRevoked(revoked) {
+    const rows = revoked.map(({ id, at, issuer, last }) => make(
+      "tr", {}, make("th", { scope: "row" }, make("a", { href: link("security", "", { member: id }) }, last?.name ?? "unknown")),
+      make("td", {}, id), make("td", {}, localizeTimes(at)), make("td", {}, issuer),
+      make("td", {}, this.#changes.offer(reinstatement(id, last, () => this.render()))),
+    ));
     return rows.length ? table(["Member", "ID", "Revoked", "By", "Action"], rows) : make("p", { class: "hint" }, "No members are revoked.");
   }
 

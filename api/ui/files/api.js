@@ -16,11 +16,11 @@ export async function useToken(candidate, scope, signal) {
   token = candidate;
 }
 
-/** Exchange the sign-in code that `shoal ui` put in the URL for a token, and remove the code from the URL. */
+/** Exchange the sign-in code that `shoal ui` put in the URL for a token, and replace the code with the `view` that the tab had. */
 export async function useCode() {
   const code = new URLSearchParams(location.hash.slice(1)).get("code");
   if (!code) return;
-  history.replaceState(null, "", location.pathname);
+  history.replaceState(null, "", location.pathname + (history.state?.view ?? ""));
   const answer = await change("POST", "/v1/cluster/sign-in", { code }).catch((error) => {
     error.signInReason = "This sign-in link has expired or has already been used.";
     throw error;

@@ -31,7 +31,7 @@ export class Changes {
    */
   offer(change) {
     const open = () => (change.signed && this.#status.hasOperatorKey ? this.#showCommands(change) : this.#ask(change));
-    return make("button", { class: "offer", onclick: open }, `${change.title}…`);
+    return make("button", { class: "offer", "data-key": `${change.title} ${change.name}`, onclick: open }, `${change.title}…`);
   }
 
   #show(title, ...children) {

@@ -1,6 +1,6 @@
 // The panel of a member or an external node: its facts, services and checks, and the evidence for a member's status.
 
-import { change } from "./api.js";
+import { change, read } from "./api.js";
 import { byHealth, checkCards, endpoint, failureOf, healthOf, isMaintenance, knownHealthOf, maintenanceNotices } from "./checks.js";
 import { byName, chips, make, redraw, roundTrip, statusMark, terms } from "./dom.js";
 import { EXTERNAL, parseExternalId } from "./external.js";
@@ -15,18 +15,20 @@ export class DetailsView {
   #catalog;
   #former;
   #changes;
+  #redirect;
   #id = "";
   #title = make("h2");
   #close;
   #parts = Object.fromEntries(["notices", "facts", "health", "history", "actions"].map((name) => [name, make("div", { class: name })]));
 
-  /** `close` removes the node from the URL. */
-  constructor(place, cluster, catalog, former, changes, close) {
+  /** `close` removes the node from the URL, and `redirect` replaces it with the member that has an ID. */
+  constructor(place, cluster, catalog, former, changes, close, redirect) {
     this.#place = place;
     this.#cluster = cluster;
     this.#catalog = catalog;
     this.#former = former;
     this.#changes = changes;
+    this.#redirect = redirect;
     this.#close = make("button", { class: "offer", onclick: close }, "Close");
     place.append(make("div", { class: "heading" }, this.#title, this.#close), ...Object.values(this.#parts));
     place.addEventListener("keydown", (event) => event.key === "Escape" && close());
@@ -87,15 +89,22 @@ export class DetailsView {
     return notice("left", "Not in the catalog", `There is no external node of this name in ${datacenter}. It may have been deregistered.`);
   }
 
-  /** Show a name or ID that the member list does not have. Usually its member was revoked or removed. */
+  /** Show a name or ID that the member list does not have. Its member was revoked or removed, or is listed under another spelling. */
   async #renderUnlisted(wanted) {
     const [story, { entries = [], revocation, error }] = await Promise.all([
       this.#cluster.explain(wanted), this.#former.find(wanted).catch((error) => ({ error })),
     ]);
     if (wanted !== this.#id) return;
 
-    const parts = this.#parts;
     const [last] = entries;
+    const listed = this.#listedAs(wanted, story, last);
+    if (listed) {
+      // An external node may have exactly this name, so wait for the catalog's first poll.
+      if (this.#catalog.isKnown || this.#catalog.error || this.#cluster.isStale) this.#redirect(listed.id);
+      return;
+    }
+
+    const parts = this.#parts;
     this.#showTitle(story.name ?? last?.name ?? wanted);
     const absence = error ? notice("unknown", "Unknown", prose(error.explanation)) : this.#explainUnlisted(story, last, revocation);
     redraw(parts.notices, absence?.textContent ?? null, () => [absence]);
@@ -111,9 +120,16 @@ export class DetailsView {
     ] : []));
   }
 
-  /** Return a notice of why the member list has no such member, or null if it does under another form of the name. */
+  /** Return the listed member that a name or ID stands for. A former member with exactly that name comes before one in another case. */
+  #listedAs(wanted, story, last) {
+    const { members } = this.#cluster;
+    if (story.id || last?.name === wanted) return members.get(story.id ?? last.id);
+    const named = [...members.values()].filter((member) => member.name.toLowerCase() === wanted.toLowerCase());
+    return members.get(wanted.toUpperCase()) ?? named.find((member) => member.status === "alive") ?? named[0] ?? members.get(last?.id);
+  }
+
+  /** Return a notice of why the member list has no such member, or null until the catalog has been read. */
   #explainUnlisted(story, last, revocation) {
-    if (this.#cluster.members.has(story.id ?? last?.id)) return null;
     const when = (time) => timestamp(readTime(time));
     if (revocation) return notice("left", "Revoked", `This member was revoked at ${when(revocation.at)}, and cannot rejoin until it is reinstated.`);
     if (last?.event === "member-reap") return notice("left", "Removed", `This member was removed from the member list at ${when(last.time)}.`);
@@ -129,17 +145,20 @@ export class DetailsView {
     const mark = this.#statusMark(member);
     const shown = [member, ago(member.since), mark.textContent];
     redraw(this.#parts.facts, shown, () => [make("dl", { class: "fields" }, facts(member, mark))]);
-    const [story, health] = await Promise.all([
+    const [story, health, maintenance] = await Promise.all([
       this.#cluster.explain(id),
       member.status !== "left" ? this.#catalog.node(id).catch((error) => ({ error: error.explanation })) : {},
+      // Unlike the checks, this needs no `service:read`.
+      member.is_local && !this.#cluster.isStale ? read("/v1/cluster/maintenance").catch(() => null) : null,
     ]);
     if (id !== this.#id) return;
 
     const parts = this.#parts;
     const checks = allChecks(health);
-    const maintenance = health.maintenance;
     this.#showTitle(member.name);
-    redraw(parts.notices, checks.filter(isMaintenance), () => [maintenanceNotices(checks)]);
+    redraw(parts.notices, [checks.filter(isMaintenance), maintenance, health.error], () => (
+      health.error && maintenance?.enabled ? [notice("maintenance", "Node in maintenance", maintenance.reason)] : maintenanceNotices(checks)
+    ));
     const failure = failureOf(member, story, this.#cluster.isUnconfirmed(member));
     redraw(parts.health, { ...health, index: 0, failure }, () => servicesAndChecks(health, checks, failure));
     redraw(parts.history, story, () => [make("h3", {}, "History"), story.error ? hint(prose(story.error, [id])) : evidence(story)]);
@@ -157,7 +176,7 @@ export class DetailsView {
   }
 
   #offers(member, maintenance) {
-    if (member.is_local) return [this.#offerMaintenance(member, maintenance)];
+    if (member.is_local) return maintenance ? this.#offerMaintenance(member, maintenance) : hint("Whether this node is in maintenance is unknown.");
     const offers = [this.#changes.offer({
       title: "Revoke", subject: member.name, name: member.name,
       effect: `${member.name} will be expelled from the cluster until it is reinstated. If its machine may be compromised, also rotate the cluster key.`,
@@ -175,8 +194,7 @@ export class DetailsView {
     return offers;
   }
 
-  #offerMaintenance(member, maintenance) {
-    const enabled = !!maintenance;
+  #offerMaintenance(member, { enabled }) {
     const run = async (why) => {
       await change("PUT", "/v1/cluster/maintenance", { enabled: !enabled, reason: why });
       this.#catalog.poll();

@@ -48,15 +48,35 @@ export function redraw(element, data, build) {
   const successor = (old, name) => element.querySelector(`[${name}="${CSS.escape(old.getAttribute(name))}"]`);
   const opened = element.querySelectorAll("[open] > summary[data-key]");
   const outputs = [...element.querySelectorAll("pre[data-key]")].map((old) => ({ old, top: old.scrollTop, selected: selectionIn(old) }));
+  const restoreSelection = saveSelection(element);
   element.replaceChildren(...build().flat().filter(Boolean).map(escapeBidi));
   for (const summary of opened) successor(summary, "data-key")?.parentElement.setAttribute("open", "");
   if (identity) successor(focused, identity)?.focus({ preventScroll: true });
+  restoreSelection();
   for (const { old, top, selected } of outputs) {
     const output = (top || selected) && successor(old, "data-key");
     if (!output) continue;
     output.scrollTop = top;
     if (selected) reselect(output, selected);
   }
+}
+
+/** Return a function that selects the same text again after an element's children were replaced, if it has kept its place. */
+export function saveSelection(element) {
+  const old = getSelection().rangeCount ? getSelection().getRangeAt(0) : null;
+  if (!old || old.collapsed || !element.contains(old.commonAncestorContainer)) return () => undefined;
+  const pathTo = (node) => (node === element ? [] : [...pathTo(node.parentNode), [...node.parentNode.childNodes].indexOf(node)]);
+  const ends = [[pathTo(old.startContainer), old.startOffset], [pathTo(old.endContainer), old.endOffset]];
+  const text = old.toString();
+  return () => {
+    const [start, end] = ends.map(([path, offset]) => [path.reduce((node, index) => node?.childNodes[index], element), offset]);
+    const exists = ([node, offset]) => node && offset <= (node.data ?? node.childNodes).length;
+    if (!exists(start) || !exists(end)) return;
+    const range = new Range();
+    range.setStart(...start);
+    range.setEnd(...end);
+    if (range.toString() === text) getSelection().setBaseAndExtent(...start, ...end);
+  };
 }
 
 /** Return the `start` and the `text` of a selection that begins in an element with one text node, or null. */

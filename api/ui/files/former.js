@@ -35,7 +35,9 @@ export class FormerMembers {
 
 async function searchJournal(name) {
   const { entries } = await read(`/v1/cluster/journal?${new URLSearchParams({ kind: "member", name, limit: ENTRIES_MAX })}`);
-  return entries.filter((entry) => entry.id === entries[0].id);
+  // The search ignores case, but names that differ in case belong to different members.
+  const latest = entries.find((entry) => entry.name === name) ?? entries[0];
+  return entries.filter((entry) => entry.id === latest.id);
 }
 
 /** Return the revocations that are in effect, newest first. */

@@ -29,7 +29,7 @@ const former = new FormerMembers(cluster);
 const clusterStatus = new Status();
 const changes = new Changes(place("change"), place("sent"), clusterStatus, logInAsAdmin);
 const header = new HeaderView(cluster, catalog, clusterStatus, logIn);
-const details = new DetailsView(place("details"), cluster, catalog, former, changes, closePanel);
+const details = new DetailsView(place("details"), cluster, catalog, former, changes, closePanel, (id) => go(panelLink(id), { push: false }));
 const choose = (id) => go(panelLink(id));
 const views = {
   overview: new OverviewView(place("overview"), cluster, catalog, clusterStatus, logIn, findExternal),
@@ -122,10 +122,13 @@ async function render() {
   }
 }
 
-addEventListener("hashchange", () => {
-  if (location.hash.startsWith("#code=")) location.reload(); // a sign-in link, pasted into an open dashboard
-  else render();
-});
+/** Start over with a sign-in link that was pasted into an open dashboard. `useCode` then returns to the view of `oldUrl`. */
+function followSignInLink(oldUrl) {
+  history.replaceState({ view: new URL(oldUrl).hash }, "");
+  location.reload();
+}
+
+addEventListener("hashchange", ({ oldURL }) => (location.hash.startsWith("#code=") ? followSignInLink(oldURL) : render()));
 document.querySelector(".skip").addEventListener("click", (event) => {
   event.preventDefault(); // its fragment would replace the URL's state
   place("content").focus();

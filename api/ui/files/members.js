@@ -3,7 +3,7 @@
 
 import { HEALTH } from "./checks.js";
 import { DatacenterFilter, datacenterOf, inSelectedDatacenter } from "./datacenter.js";
-import { badge, byName, counted, make, redraw, roundTrip, statusMark } from "./dom.js";
+import { badge, byName, counted, make, redraw, roundTrip, saveSelection, statusMark } from "./dom.js";
 import { EXTERNAL } from "./external.js";
 import { link, param, setParams } from "./location.js";
 import { hasWord, wordsOf } from "./search.js";
@@ -181,11 +181,13 @@ export class MembersView {
     const first = Math.max(0, top - SPARE);
     const last = Math.min(this.#rows.length, first + inView + 2 * SPARE);
     const focused = document.activeElement?.closest?.("tr[data-id]")?.dataset.id;
+    const restoreSelection = saveSelection(this.#body);
     this.#body.replaceChildren(
       gap(first, this.#columns.length), ...this.#rows.slice(first, last).map((member, place) => this.#row(member, first + place)),
       gap(this.#rows.length - last, this.#columns.length),
     );
     if (focused) this.#body.querySelector(`[data-id="${CSS.escape(focused)}"]`)?.focus({ preventScroll: true });
+    restoreSelection();
   }
 
   #row(member, place) {

@@ -5,6 +5,13 @@ from tests.support.browser import Page
 
 AXE = ROOT / ".clients" / "npm-axe" / "node_modules" / "axe-core" / "axe.min.js"
 HOSTILE = "<img src=x onerror=alert(1)>"
+READABLE = """[...document.querySelectorAll(%r)].filter((one) => {
+  const text = new Range();
+  text.selectNodeContents(one);
+  const { right, top, bottom } = [...text.getClientRects()].at(-1) ?? {};
+  return right && one.contains(document.elementFromPoint(right - 2, (top + bottom) / 2));
+}).map((one) => one.textContent.trim())"""
+"""The texts of the matching elements whose last letter is on screen."""
 
 
 def expect(page: Page, selector: str, texts: list[str]) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from shoal.simulations.processes.cluster import Cluster
-from tests.end_to_end.dashboard.page_checks import expect
+from tests.end_to_end.dashboard.page_checks import READABLE, expect
 from tests.support.browser import CHROMIUM, Page
 from tests.support.consul_cluster import CONSUL
 from tests.support.sample_services import register, report
@@ -22,13 +22,6 @@ SCROLLS_SIDEWAYS = """[...document.querySelectorAll('html, body *:not(input, pre
   .filter((one) => one.checkVisibility() && one.scrollWidth > one.clientWidth + 1)
   .filter((one) => one.matches('html, .tally') || getComputedStyle(one).overflowX === 'auto')
   .map((one) => one.cloneNode().outerHTML)"""
-READABLE = """[...document.querySelectorAll(%r)].filter((one) => {
-  const text = new Range();
-  text.selectNodeContents(one);
-  const { right, top, bottom } = [...text.getClientRects()].at(-1) ?? {};
-  return right && one.contains(document.elementFromPoint(right - 2, (top + bottom) / 2));
-}).map((one) => one.textContent.trim())"""
-"""The texts of the matching elements whose last letter is on screen."""
 
 
 @pytest.fixture(scope="module")
