@@ -36,11 +36,11 @@ class NoResponse extends Error {
 }
 
 export class Refused extends Error {
-  constructor(status, message, { code, hasToken }) {
+  constructor(status, message, { code, scope, hasToken }) {
     super(message);
     this.status = status;
     this.code = code;
-    const rejection = status === 403 ? `This token lacks the ${/\w+:read|admin/.exec(message) ?? "required"} scope.` : "This token is not valid. It may have expired or been revoked.";
+    const rejection = status === 403 ? `This token lacks the ${scope ?? "required"} scope.` : "This token is not valid. It may have expired or been revoked.";
     /** For the sign-in prompt. The node's own message is written for API clients. */
     this.signInReason = hasToken ? rejection : "This cluster requires a token.";
   }
@@ -68,7 +68,8 @@ async function send(path, options, secret = token) {
     // the body is plain text
   }
   const message = (problem.error ?? text) || `the node responded with status ${answer.status}`;
-  throw new Refused(answer.status, message, { code: problem.code, hasToken: !!secret });
+  const scope = answer.headers.get("WWW-Authenticate")?.match(/\bscope="([^"]+)"/)?.[1]; // RFC 6750
+  throw new Refused(answer.status, message, { code: problem.code, scope, hasToken: !!secret });
 }
 
 /** Fetch JSON. Throws `Refused` with the node's error message, or `NoResponse`. */
