@@ -5,7 +5,7 @@ import pytest
 from shoal.api.facade.catalog import CatalogView
 from shoal.api.facade.failover import Failover
 from shoal.api.facade.lookup import Lookup
-from shoal.api.facade.status import services
+from shoal.node.health import census
 from shoal.node.view.datacenters import PeerDatacenters
 from shoal.protocol.catalog.read_policy import ReadState
 from shoal.simulations.histories.history import History
@@ -50,8 +50,8 @@ def first_datacenter_is_never_doubted(patch):
 
 
 def status_adds_up_the_datacenters(patch):
-    make_key = services.ServiceKey
-    patch(services, "ServiceKey", lambda service, _datacenter: make_key(service, "dc1"))
+    make_host = census.Host
+    patch(census, "Host", lambda _datacenter, *rest, **fields: make_host("dc1", *rest, **fields))
 
 
 @pytest.mark.slow
