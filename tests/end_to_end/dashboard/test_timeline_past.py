@@ -89,7 +89,10 @@ def test_rows_are_the_lines_of_shoal_history(page: Page, agent: AgentProcess) ->
 def test_expected_service_is_down_since_it_is_expected(page: Page, agent: AgentProcess) -> None:
     (expectation,) = agent.client().expectations()["expectations"]
     open_timeline(page, agent)
-    assert page.evaluate(BARS % "billing") == [f"down from {local(expectation['changed_at'])}"]
+    (bar,) = page.evaluate(BARS % "billing")
+    shown = datetime.fromisoformat(bar.removeprefix("down from ")).timestamp()
+    # The state follows the expectation by a moment, which may fall into the next second.
+    assert shown - int(datetime.fromisoformat(expectation["changed_at"]).timestamp()) in (0, 1)
 
 
 def test_external_node_has_a_bar_only_while_it_exists(page: Page, agent: AgentProcess) -> None:
