@@ -211,6 +211,16 @@ async def test_a_full_disk_delays_entries_and_an_overflow_leaves_a_gap(path, mon
     assert await read(journal, "agent", "event") == ["journal-gap", "agent-start"]
 
 
+async def test_an_older_file_that_cannot_be_written_has_no_states_so_far(path):
+    journal = start(path)
+    await journal.file.transact(lambda _: None)  # only a write adds the tables for states
+    journal.failure = "the disk is full"
+    began = time.time()
+    page = await journal.search(Search(["service"], 1, with_states=True))
+    assert page.states == {}
+    assert page.states_at >= began
+
+
 @pytest.mark.parametrize(
     "damage",
     [

@@ -96,6 +96,24 @@ async def test_a_minority_records_no_guess_and_then_calls_the_others_unreachable
 
 
 @simulated()
+async def test_a_suspended_node_does_not_claim_to_know_how_long_an_outage_lasted(cluster):
+    viewer, host = await add_host(cluster), await add_host(cluster)
+    await register_checked(host, "web")
+    await trio.sleep(5)
+    await set_check(host, "web", "fail")
+    await trio.sleep(5)
+    await viewer.pause()
+    await set_check(host, "web", "pass")
+    await trio.sleep(120)
+    viewer.resume()
+    resumed_at = viewer.host.wall_time()
+    await trio.sleep(15)
+    entries = await state_entries(viewer, "web")
+    assert [replay(entries, resumed_at + offset_s) for offset_s in (-60, 14)] == [None, {"web": "passing"}]
+    assert not any("was down for" in one["text"] for one in entries)
+
+
+@simulated()
 async def test_a_registration_leaves_no_blip_but_a_brief_outage_is_kept(cluster):
     viewer, host = await add_host(cluster), await add_host(cluster)
     await trio.sleep(3)
