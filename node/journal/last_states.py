@@ -26,7 +26,7 @@ class LastStates:
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._execute = connection.execute
 
-    def exists(self) -> bool:
+    def has_table(self) -> bool:
         """Return whether the file has the table. A new one, or an older release's, gets it with its first write."""
         return self._execute("SELECT 1 FROM sqlite_master WHERE name = 'last_states'").fetchone() is not None
 
