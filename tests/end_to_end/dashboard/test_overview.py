@@ -73,8 +73,10 @@ def test_failure_is_reported_and_keeps_its_time_after_a_restart(page, tmp_path):
         expect(page, lanes("failed"), ["n2"])
         click(page, "#timeline-earlier")
         expect(page, FAILURE_TIMES, failed_at)
+        earlier = page.evaluate("location.hash")
         click(page, f"{FAILURE_TIMES} a")
-        page.wait("document.getElementById('timeline-range').value === '5m'")
+        page.wait(f"location.hash !== {earlier!r}")
+        page.wait("document.getElementById('timeline-range').value === '6h'")
         expect(page, FAILURE_TIMES, failed_at)
 
 
