@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from shoal.simulations.processes.agent_process import COMMAND
-from tests.compatibility.test_shared_directory import running
+from tests.compatibility.shared_directory import running
 from tests.support.polling import wait_until
 from tests.support.sample_services import consul
 

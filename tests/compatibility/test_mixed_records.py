@@ -26,6 +26,10 @@ def stop(*agents):
 def start(agent, command, *seeds):
     agent.command = command
     agent.start(join=[seed.gossip for seed in seeds])
+    wait_for_sync(agent)
+
+
+def wait_for_sync(agent):
     wait_until("it has synced", lambda: consul(agent).exchange("GET", "/v1/catalog/nodes", {}).status == 200, 60)
 
 
@@ -61,6 +65,8 @@ def test_rollback_of_the_whole_cluster_keeps_what_a_former_host_wrote(released, 
         agent.command = released
         agent.start()
     wait_until("they have met", lambda: first.sees("e2", "alive") and second.sees("e1", "alive"), 60)
+    for agent in (first, second):
+        wait_for_sync(agent)
     expect([first, second], east=[EAST])
 
 

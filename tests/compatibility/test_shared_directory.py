@@ -2,14 +2,15 @@
 
 import signal
 import sqlite3
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 
 import pytest
 
 from shoal.node.storage.backup import restore_backup
 from shoal.node.storage.preview import preview_store
 from shoal.node.storage.snapshot import load_snapshot
-from shoal.simulations.processes.agent_process import COMMAND, AgentProcess, run_shoal
+from shoal.simulations.processes.agent_process import COMMAND, run_shoal
+from tests.compatibility.shared_directory import running
 from tests.support.disks import small_disk
 from tests.support.polling import wait_until
 
@@ -21,25 +22,6 @@ VERSIONS = ["current", pytest.param("released", marks=pytest.mark.long)]
 @pytest.fixture
 def command_of(request):
     return lambda version: COMMAND if version == "current" else request.getfixturevalue("released")
-
-
-class Agent(AgentProcess):
-    """An agent with its logs outside the disk under test."""
-
-    @property
-    def data_dir(self):
-        return self.directory / "disk" / "data"
-
-
-@contextmanager
-def running(directory, command, *flags):
-    agent = Agent("n1", directory, ("--profile", "local", *flags))
-    agent.command = command
-    try:
-        agent.start()
-        yield agent
-    finally:
-        agent.kill()
 
 
 def set_rack(agent, rack):
