@@ -16,6 +16,8 @@ class Silence:
         """When the engine last handled an input. While members are silent, its timers keep this current."""
         self.packet_at = -inf
         """When the last packet arrived, plus the stalls since."""
+        self.probe_failed_at = -inf
+        """When a probe by this node last failed on every path."""
         self._answered_at = -inf
         """When the last response before a stall arrived, plus the stalls since."""
 

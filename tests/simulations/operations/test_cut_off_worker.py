@@ -122,3 +122,18 @@ async def test_node_that_has_left_is_not_isolated(cluster):
     await node.leave()
     await trio.sleep(30)
     assert not node.is_isolated
+
+
+@pytest.mark.parametrize("gap_s", [0.0, 0.4, 1.6])
+@simulated(nodes=3)
+async def test_accusation_by_another_member_is_not_isolation(cluster, gap_s):
+    """After its own pause, a node probes rarely, so it can go without a response while its peers' datagrams arrive."""
+    worker, other, _ = cluster.machines
+    for _ in range(3):
+        await trio.sleep(12.3)
+        await pause(worker, 2.5)
+        await assert_never_isolated([worker], gap_s)
+        await other.pause()
+        await assert_never_isolated([worker], 2.5)
+        other.resume()
+        await assert_never_isolated([worker], 3)
