@@ -1,9 +1,11 @@
 """Helpers that set up and inspect simulated clusters."""
 
 from collections.abc import Iterable
+from random import Random
 
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Change, ChangeKind, Effect
+from shoal.protocol.swim.members.live_set import ring_position
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim, Packet
@@ -78,3 +80,13 @@ def deliver(world: World, sender: Node, target: Node, *claims: Claim, packet: Pa
 def sent(nodes: Iterable[Node]) -> int:
     """Count the datagrams sent so far."""
     return sum(node.sent for node in nodes)
+
+
+def settled_ring(size: int, seed: int) -> tuple[World, Node, list[Node]]:
+    """Return a settled cluster, a victim, and the others in ring order from the victim's successor."""
+    rng = Random(seed)
+    world = World(seed, Settings.lan(), transport=ObjectTransport)
+    ring = sorted(world.settled(size), key=lambda node: ring_position(node.id))
+    world.run(rng.uniform(3, 6))
+    index = rng.randrange(size)
+    return world, ring[index], ring[index + 1 :] + ring[:index]

@@ -3,16 +3,14 @@
 Each trial has its own victim and phase, because the time depends on where the fault falls between two heartbeats.
 """
 
-from random import Random
 from statistics import median
 
 import pytest
 
-from shoal.protocol.swim.members.live_set import ring_position
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 from shoal.simulations.world import Latency, Node, ObjectTransport, World
 from shoal.simulations.world.sealed_transport import SealedTransport
-from tests.simulations.playbook import HOUR_S, all_alive, failures
+from tests.simulations.playbook import HOUR_S, all_alive, failures, settled_ring
 from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow
@@ -24,16 +22,6 @@ trials = pytest.mark.parametrize(("size", "count"), [(5, 30), (32, 8), *long_cas
 few_trials = pytest.mark.parametrize(("size", "count"), [(5, 5), *long_cases((5, 100), (32, 20), (100, 3))])
 
 
-def start(size: int, seed: int) -> tuple[World, Node, list[Node]]:
-    """Return a settled cluster, a victim, and the others in ring order from the victim's successor."""
-    rng = Random(seed)
-    world = World(seed, Settings.lan(), transport=ObjectTransport)
-    ring = sorted(world.settled(size), key=lambda node: ring_position(node.id))
-    world.run(rng.uniform(3, 6))
-    index = rng.randrange(size)
-    return world, ring[index], ring[index + 1 :] + ring[:index]
-
-
 def time_last_verdict(world: World, victim: Node, others: list[Node]) -> float:
     began = world.now
     assert world.run_until(lambda: len(failures(others, victim)) == len(others), 60.0, 0.5) is not None
@@ -43,7 +31,7 @@ def time_last_verdict(world: World, victim: Node, others: list[Node]) -> float:
 @trials
 def test_every_member_knows_of_a_dead_host_within_the_bound(size, count):
     for seed in range(count):
-        world, victim, others = start(size, seed)
+        world, victim, others = settled_ring(size, seed)
         world.crash(victim, host=True)
         assert time_last_verdict(world, victim, others) <= BOUND_S, seed
 
@@ -65,7 +53,7 @@ def test_bound_holds_where_addresses_must_first_be_validated(seed):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_bound_returns_after_the_closest_watcher_has_died(seed):
-    world, victim, (*others, watcher) = start(12, seed)
+    world, victim, (*others, watcher) = settled_ring(12, seed)
     world.crash(watcher, host=True)
     world.run(5.0)
     world.crash(victim, host=True)
@@ -77,7 +65,7 @@ def test_no_member_is_left_waiting_for_a_confirmation_of_a_frozen_process(size, 
     """Random probes find the accusers, so only the median has a limit. A member that missed one would be 10 s late."""
     times_s = []
     for seed in range(count):
-        world, victim, others = start(size, seed)
+        world, victim, others = settled_ring(size, seed)
         world.pause(victim, HOUR_S)
         times_s.append(time_last_verdict(world, victim, others))
         verdicts_at = [change.at for change in failures(others)]
@@ -89,7 +77,7 @@ def test_no_member_is_left_waiting_for_a_confirmation_of_a_frozen_process(size, 
 @pytest.mark.parametrize("is_pause", [False, True], ids=["outage", "pause"])
 def test_tolerated_outage_fails_nobody(size, count, is_pause):
     for seed in range(count):
-        world, victim, others = start(size, seed)
+        world, victim, others = settled_ring(size, seed)
         if is_pause:
             world.pause(victim, TOLERATED_S)
         else:
@@ -129,7 +117,7 @@ def slow_down(world: World, victim: Node, others: list[Node]) -> None:
 )
 def test_missing_heartbeats_fail_no_healthy_member(size, count, fault):
     for seed in range(count):
-        world, victim, others = start(size, seed)
+        world, victim, others = settled_ring(size, seed)
         fault(world, victim, others)
         world.run(60.0)
         assert not failures(world.nodes), seed
@@ -146,6 +134,6 @@ def test_heartbeats_that_a_slow_link_delays_cause_no_accusation(seed):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_member_that_can_send_but_not_receive_is_declared_failed(seed):
-    world, victim, others = start(12, seed)
+    world, victim, others = settled_ring(12, seed)
     world.network.cut(others, [victim], both_ways=False)
     assert time_last_verdict(world, victim, others) <= BOUND_S + 3

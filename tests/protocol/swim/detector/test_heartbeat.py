@@ -7,19 +7,24 @@ import pytest
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Send
+from shoal.protocol.swim.timers import Timer
 from shoal.protocol.wire.message import Ack, Heartbeat, Ping
 from shoal.protocol.wire.statement import CAPABILITIES, READS_HEARTBEATS
 from tests.protocol.swim.bench import FIRST, SUBJECT, advance, deliver_message, only, status
 from tests.protocol.swim.detector.effects import CROWD, pings
-from tests.protocol.swim.detector.watch_bench import SECOND, THIRD, dials, merge, watching
+from tests.protocol.swim.detector.watch_bench import SECOND, THIRD, dials, merge, quiet, record, watching
 
 CLOSEST, NEXT_CLOSEST = CROWD[-1], CROWD[-2]
 """The predecessors of this node."""
 
 
 def watched():
-    """Return an engine at 1 s that watches SUBJECT and SECOND, and is watched by its two predecessors."""
-    engine, _ = watching()
+    """Return an engine at 1 s that watches SUBJECT and SECOND, and is watched by its two predecessors.
+
+    It expects no heartbeat until the test has sent one.
+    """
+    engine, _ = watching(capabilities=CAPABILITIES)
+    engine.context.timers.disarm(Timer.HEARTBEAT_OVERDUE, SUBJECT.id)
     for who in (CLOSEST, NEXT_CLOSEST):
         engine.handle_stream_opened(1.0, engine.new_stream(), who.id, Purpose.WATCH)
     advance(engine, 1.0)
@@ -79,8 +84,31 @@ def test_heartbeat_of_a_member_that_is_not_watched_is_ignored():
     assert not pings(advance(engine, 10.0), THIRD)
 
 
-def test_member_that_never_sent_one_is_not_checked():
-    assert not pings(advance(watched(), 10.0))
+@pytest.mark.parametrize("sends_heartbeats", [False, True])
+def test_first_heartbeat_of_a_new_successor_is_expected_if_it_has_the_capability(sends_heartbeats):
+    engine, _ = watching(capabilities=CAPABILITIES) if sends_heartbeats else watching()
+    assert not pings(advance(engine, 1.59))
+    assert bool(pings(advance(engine, 1.61))) == sends_heartbeats
+
+
+def test_new_successor_is_pinged_sooner_if_the_connection_does_not_open():
+    assert pings(advance(quiet(capabilities=CAPABILITIES), 0.91))
+
+
+@pytest.mark.parametrize(("heartbeats_begin", "ping_count"), [(True, 1), (False, 4)])
+def test_taking_over_a_running_member_costs_few_pings(heartbeats_begin, ping_count):
+    engine = watched()
+    effects = merge(engine, 1.0, record(SUBJECT, FIRST + 1, has_left=True))
+    count = 0
+    for step in range(20, 400):
+        now = step / 20
+        is_due = heartbeats_begin and step % 20 == 10
+        effects += beat(engine, now, SECOND) if is_due else advance(engine, now)
+        for ping in pings(effects, SECOND):
+            count += 1
+            deliver_message(engine, now, Ack(ping.number, None), sender=SECOND)
+        effects = []
+    assert (count, engine.counters.suspicions) == (ping_count, 0)
 
 
 def test_missing_heartbeat_costs_one_ping_if_the_member_responds():

@@ -3,22 +3,25 @@
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.swim.effects import Dial
 from shoal.protocol.swim.settings import Settings
-from shoal.protocol.wire.statement import CAPABILITIES
+from shoal.protocol.wire.statement import CAPABILITIES, READS_HEARTBEATS
 from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, only, started
 from tests.protocol.swim.detector.effects import CROWD
 
 SECOND, THIRD = CROWD[:2]
 """The ring is ME, SUBJECT, SECOND, THIRD, and then the rest of CROWD."""
 CLOSED_AT = 1.0
+WITHOUT_HEARTBEATS = CAPABILITIES & ~READS_HEARTBEATS
+"""The default, because a member that announces heartbeats is accused unless the test sends them or acks its pings."""
 
 
-def record(who, incarnation=FIRST, **fields):
-    return who.record(incarnation, capabilities=CAPABILITIES, **fields)
+def record(who, incarnation=FIRST, capabilities=WITHOUT_HEARTBEATS, **fields):
+    return who.record(incarnation, capabilities=capabilities, **fields)
 
 
-def quiet(me=ME, others=(SUBJECT, *CROWD), **settings):
+def quiet(me=ME, others=(SUBJECT, *CROWD), capabilities=WITHOUT_HEARTBEATS, **settings):
     """Return an engine whose probe cycle and periodic sync do not run."""
-    engine = started(me, Settings.lan(sync_interval_s=1e6, **settings), *map(record, others))
+    records = [record(who, capabilities=capabilities) for who in others]
+    engine = started(me, Settings.lan(sync_interval_s=1e6, **settings), *records)
     engine.prober.stop()
     return engine
 

@@ -120,6 +120,7 @@ def test_shared_view_of_the_node_alone_leaves_nothing_to_do() -> None:
 def test_shared_view_of_everybody_is_probed_once_a_round() -> None:
     """Each member of a shared view is probed once per round, and never the node itself."""
     engine = begun(ME, shared_view_of(*MANY))
+    engine.context.timers.disarm(Timer.WATCH)  # a watcher would also ping for the heartbeats that nobody sends here
     asked: list[MemberId] = []
     while len(asked) < 3 * (len(MANY) - 1):
         due = engine.next_deadline()
@@ -198,6 +199,7 @@ def test_shared_view_is_copy_on_write() -> None:
 
 def test_shared_view_member_is_suspected_with_its_first_failed_probe() -> None:
     engine = begun(ME, shared_view_of(ME, SUBJECT))
+    engine.context.timers.disarm(Timer.WATCH)  # a watcher would also ping for the heartbeats that nobody sends here
     effects = []
     while not engine.counters.probe_failures:
         due = engine.next_deadline()
@@ -331,6 +333,7 @@ def test_shared_view_and_records_lead_to_the_same_events(plan: list[tuple[tuple[
         for engine in (learned, counted):
             engine.prober.stop()
             engine.context.timers.disarm(Timer.SYNC)
+            engine.context.timers.disarm(Timer.WATCH)  # a watcher probes too, after a random delay
             effects = advance(engine, now) + engine.handle_packet(now, PEER.id, Packet((), claims))
             rows = {row.id: (row.entry, row.status, row.since, row.gone_at) for row in engine.membership}
             notes = {row.id: [note for note in row.evidence if note.at > 0.0] for row in engine.membership}
