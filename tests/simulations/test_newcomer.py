@@ -85,8 +85,9 @@ def test_facts_probes_and_watches_follow_the_list_at_once() -> None:
     assert world.run_until(lambda: bool(newcomer.joins), 2.0, 0.001) is not None
     assert world.run_until(lambda: all_have_fact(members, newcomer), 0.1, 0.001) is not None
     world.run(1.0)
-    assert newcomer.engine.counters.probes
     assert len(newcomer.engine.watches.watched) == 2
+    world.run(1.0)  # the first turn is the successor's, which its watch replaces
+    assert newcomer.engine.counters.probes
 
 
 @pytest.mark.parametrize("stall_s", [0.001, 3.0])
