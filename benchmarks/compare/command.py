@@ -104,8 +104,8 @@ def command(
     The fault stages (Shoal, its release and Serf) also run only when named, and need root, ip and nft. host cuts the
     power of one node, rack cuts that of a quarter, and partition splits the cluster in halves and heals it. transient
     counts false verdicts after short outages and pauses. They share one cluster per product, of 100 nodes if no other
-    stage is named. rack and partition run R times on it, host at least twelve times, and transient once. If
-    partition is the only fault stage, all clusters stay up and the products alternate between rounds.
+    stage is named. rack and partition run R times on it, host at least twelve times, and transient once. If there
+    are several rounds, all of rack or partition, all clusters stay up and the products alternate between rounds.
 
     Two more stages run only when named, and only for Shoal: no-grace times a crash with --restart-grace 0, and watch
     compares the idle cost with and without watch connections, for 120 seconds by default.

@@ -126,21 +126,21 @@ def _cycles(products: Sequence[Product], selection: ComparisonOptions) -> Iterat
 def _faults(products: Sequence[Product], selection: ComparisonOptions, scale: ComparisonScale) -> Iterator[ProductTurn]:
     rounds = list_rounds(selection.stages, selection.repetitions, scale)
     for node_count in selection.node_counts:
-        if {*rounds} == {"partition"}:
-            yield from _alternating_partitions(products, node_count, selection.repetitions)
+        if len(rounds) > 1 and {*rounds} <= {"rack", "partition"}:
+            yield from _alternating(products, node_count, rounds)
         elif rounds:
             for product in products:
                 yield ProductTurn("faults", product, node_count, 1, rounds=(FORMATION, *rounds))
 
 
-def _alternating_partitions(products: Sequence[Product], node_count: int, repetitions: int) -> list[ProductTurn]:
+def _alternating(products: Sequence[Product], node_count: int, rounds: Sequence[str]) -> list[ProductTurn]:
     """Form every cluster first and stop them together, so that each round has the others idle beside it."""
     turns = [
         ProductTurn("faults", product, node_count, 1, rounds=(FORMATION,), keeps_clusters=True) for product in products
     ]
     turns += [
-        ProductTurn("faults", product, node_count, number, rounds=(STANDBY, "partition"), keeps_clusters=True)
-        for number in range(1, repetitions + 1)
+        ProductTurn("faults", product, node_count, number, rounds=(STANDBY, stage), keeps_clusters=True)
+        for number, stage in enumerate(rounds, 1)
         for product in _in_turn(products, number)
     ]
     return [*turns[:-1], replace(turns[-1], keeps_clusters=False)]

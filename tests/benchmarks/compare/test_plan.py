@@ -57,6 +57,13 @@ def test_partition_alone_alternates_between_clusters_that_stay_up() -> None:
     assert [turn.node_count for turn in plan] == [5] * 6 + [20] * 6
 
 
+def test_racks_alternate_too() -> None:
+    plan = _plan("rack", "partition", repetitions=2)
+    assert [(turn.product.name, turn.rounds[-1]) for turn in plan[2:10]] == [
+        (name, stage) for stage in ("rack", "partition") for name in ("shoal", "serf", "serf", "shoal")
+    ]
+
+
 def test_starts_and_load_can_run_without_lifecycles() -> None:
     """Starts use the largest cluster, and the products alternate under load."""
     plan = _plan(starts=2, hog_s=90.0)
