@@ -37,6 +37,8 @@ class Ping:
     """A liveness check. `number` is a random 32-bit nonce that the ack repeats."""
 
     number: int
+    suspects: bytes = b""
+    """The sender's suspects as a `member_bitmap`, if it wants the accusations against other members with the ack."""
 
 
 @light_value

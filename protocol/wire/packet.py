@@ -86,8 +86,8 @@ BUDGET_MS_MAX = 600_000
 def encode_message(message: Message) -> tuple[object, ...]:  # one return per kind
     """Return a message as an item of a packet's array."""
     match message:
-        case Ping(number):
-            return (kinds.PING, number)
+        case Ping(number, suspects):
+            return (kinds.PING, number, suspects) if suspects else (kinds.PING, number)
         case Ack(number, view_hash):
             return (kinds.ACK, number) if view_hash is None else (kinds.ACK, number, view_hash)
         case KeysShown(key_ids, view_hash):
@@ -117,7 +117,7 @@ _IS_U64 = 0xCF
 
 def _encode_lone(message: Message) -> bytes | None:
     """Encode a lone ping, ack or heartbeat without msgpack. Return None for other messages and shorter encodings."""
-    if type(message) is Ping and message.number > _U16_MAX:
+    if type(message) is Ping and message.number > _U16_MAX and not message.suspects:
         return _LONE_PING.pack(_PING_HEAD, message.number)
     if type(message) is Ack and message.number > _U16_MAX and (message.view_hash or 0) > U32_MAX:
         return _LONE_ACK.pack(_ACK_HEAD, message.number, _IS_U64, message.view_hash)
@@ -180,7 +180,8 @@ def _read_message(item: tuple[Any, ...]) -> Message:
     kind = item[0]
     if kind == kinds.PING:  # fast path for the two most common kinds
         _, number = expect_fields(item, "ping", 2)
-        return Ping(expect_int(number, "number", U32_MAX))
+        has_suspects = len(item) > 2 and type(item[2]) is bytes  # like any added field, it is ignored if invalid
+        return Ping(expect_int(number, "number", U32_MAX), item[2] if has_suspects else b"")
     if kind == kinds.ACK:
         _, number, *hashes = expect_fields(item, "ack", 2 if len(item) < 3 else 3)
         return Ack(

@@ -54,7 +54,7 @@ numbers = st.integers(0, 3)
 key_ids = st.lists(st.sampled_from([b"key1", b"key2"]), max_size=2).map(tuple)
 ids = who.map(lambda w: w.id)
 messages: st.SearchStrategy[Message] = st.one_of(
-    st.builds(Ping, numbers),
+    st.builds(Ping, numbers, st.binary(max_size=2)),
     st.builds(Ack, numbers, numbers),
     st.builds(PingReq, numbers, ids, st.sampled_from([0, 1, 500, 600_000])),
     st.builds(Nack, numbers),

@@ -4,6 +4,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.key_change import KeyStep
+from shoal.protocol.wire.member_bitmap import bitmap_of
 from shoal.protocol.wire.message import (
     Ack,
     Claim,
@@ -92,6 +93,7 @@ STATEMENTS = {
 PACKETS = {
     "empty": (Packet(), "90"),
     "ping": (Packet((Ping(0x01020304),)), "919201ce01020304"),
+    "ping with suspects": (Packet((Ping(0x01020304, bitmap_of([ID], 5)),)), "919301ce01020304c4050080100001"),
     "ack": (Packet((Ack(7, 0xAABBCCDDEEFF0011),)), "91930207cfaabbccddeeff0011"),
     "ping-req": (Packet((PingReq(7, ID, 500),)), "91940307c410" + ID_HEX + "cd01f4"),
     "record-req": (Packet((RecordReq(ID, 5),)), "91930bc410" + ID_HEX + "05"),

@@ -55,7 +55,7 @@ key_changes = st.one_of(
 )
 keyrings = st.builds(KeyringOffer, st.lists(key_changes, max_size=KEY_CHANGES_MAX).map(tuple))
 FIELDS: dict[type[Message], tuple[st.SearchStrategy[Any], ...]] = {
-    Ping: (numbers,),
+    Ping: (numbers, st.binary(max_size=8)),
     Ack: (numbers, hashes),
     PingReq: (numbers, ids, st.integers(0, 600_000)),
     Nack: (numbers,),

@@ -5,14 +5,13 @@ import pytest
 from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import Effect, Send
 from shoal.protocol.swim.engine import Engine
-from shoal.protocol.swim.members.live_set import ring_position
 from shoal.protocol.swim.settings import Settings
 from shoal.protocol.wire.message import Ack
-from shoal.protocol.wire.statement import Statement, decode_statement, encode_accusation
-from tests.protocol.swim.bench import FIRST, ME, SUBJECT, advance, deliver_claim, deliver_message, only, started, status
+from shoal.protocol.wire.statement import Statement
+from tests.protocol.swim.bench import SUBJECT, advance, deliver_message, only, status
 from tests.protocol.swim.detector.effects import pings, requests
-from tests.protocol.swim.detector.silent_host import HOST_S, dialed, nack
-from tests.protocol.wire.sample import Author, author
+from tests.protocol.swim.detector.silent_host import HOST_S, accuse_as_silent, dialed, nack, with_successors
+from tests.protocol.wire.sample import Author
 
 FINAL_PROBE_AT = HOST_S - Settings.lan().probe_timeout_s
 
@@ -35,27 +34,6 @@ def test_silent_host_survives_the_loss_of_four_final_pings() -> None:
     assert status(engine) is Status.SUSPECT
 
 
-def with_successors(count: int, remote_count: int = 0) -> tuple[Engine, list[Author]]:
-    """Return an engine that does not probe, and the other members in ring order from it.
-
-    The first `remote_count` of them are in another datacenter.
-    """
-    others = [author(100 + number) for number in range(count)]
-    others.sort(key=lambda who: (ring_position(who.id) < ring_position(ME.id), ring_position(who.id)))
-    remote = [who.record(FIRST, tags={"dc": "far"}) for who in others[:remote_count]]
-    local = [who.record(FIRST) for who in others[remote_count:]]
-    engine = started(ME, Settings.lan(link_timeout_s=30 if remote else None), *remote, *local)
-    engine.prober.stop()
-    return engine, others
-
-
-def report_silent(engine: Engine, now: float, accuser: Author, subject: Author) -> Statement:
-    body = encode_accusation(accuser.id, subject.id, FIRST, True)
-    accusation = decode_statement(accuser.sign(body) + body)
-    deliver_claim(engine, now, accusation, sender=accuser)
-    return accusation
-
-
 def count_relayed(effects: list[Effect], statement: Statement) -> int:
     """Count the transmissions of an accusation, except to its subject."""
     sends = [send for send in only(Send, effects) if send.to != statement.subject]
@@ -64,7 +42,7 @@ def count_relayed(effects: list[Effect], statement: Statement) -> int:
 
 def test_accusations_from_the_tenth_silent_host_on_are_relayed_only_six_times() -> None:
     engine, (accuser, *others) = with_successors(50)
-    accusations = [report_silent(engine, 0.0, accuser, victim) for victim in others[-11:]]
+    accusations = [accuse_as_silent(engine, 0.0, accuser, victim) for victim in others[-11:]]
     effects = advance(engine, 3.0)
     assert [count_relayed(effects, one) for one in accusations] == [8] * 9 + [6] * 2
 
@@ -74,7 +52,7 @@ def test_ring_check_passes_the_first_ack_once_a_quarter_are_suspects(suspect_cou
     """The member that acked may be too slowed down by dead relays to check its own successors in time."""
     engine, (first, second, *others) = with_successors(11)
     for victim in others[-suspect_count:]:
-        report_silent(engine, 0.0, first, victim)
+        accuse_as_silent(engine, 0.0, first, victim)
     (ping,) = pings(advance(engine, 0.01), first)
     effects = deliver_message(engine, 0.01, Ack(ping.number, 0), sender=first)
     assert bool(pings(effects, second)) is continues
@@ -91,7 +69,7 @@ def test_ring_check_tells_a_successor_whose_ack_may_be_on_its_way(remote_count, 
     engine, (first, second, *others) = with_successors(11, remote_count)
     if rtt_s is not None:
         engine.context.times.of(first.id).add(rtt_s)
-    accusations = {report_silent(engine, 0.0, others[0], victim) for victim in others[-2:]}
+    accusations = {accuse_as_silent(engine, 0.0, others[0], victim) for victim in others[-2:]}
 
     effects = advance(engine, 0.14)
     (ping,) = pings(effects, second)
@@ -117,5 +95,5 @@ def test_relay_that_others_find_silent_stops_counting_against_local_health() -> 
     relay = next(who for who in others if who.id in requests(effects))
     accuser = next(who for who in others if who is not relay and engine.membership.get(who.id).status is Status.ALIVE)
     assert engine.context.awareness.score == 3
-    report_silent(engine, now, accuser, relay)
+    accuse_as_silent(engine, now, accuser, relay)
     assert engine.context.awareness.score == 2
