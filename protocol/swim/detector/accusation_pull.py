@@ -5,16 +5,15 @@ A node starts a suspect's timer only when an accusation reaches it. When 300 mem
 would go on sending traffic to a dead host until a sync, which waits for gossip to go quiet.
 
 Pushing the accusations to more members, or syncing sooner, costs the most when the hosts are already saturated. A node
-therefore pings a random survivor with a bitmap of its own suspects, and the ack carries only accusations that are not
+therefore pings a random survivor with a bitmap of its own suspects, and the ack carries the accusations that are not
 in it. That is one datagram each way. The node asks while new suspects keep arriving, and for a short time after the
 last. An accusation that comes in an ack is treated like any other, so the node still runs its own timer.
 """
 
-from collections.abc import Iterator
 from functools import partial
-from itertools import islice
 from math import inf
 
+from shoal.protocol.budget import Budget
 from shoal.protocol.swim.context import Context
 from shoal.protocol.swim.detector.mass_failure import GROUP_MIN
 from shoal.protocol.swim.detector.ping import Pinger
@@ -33,10 +32,10 @@ BYTES_PER_SUSPECT = 4
 """At this size of the bitmap, a missing accusation passes for a known one in under 0.1% of the requests."""
 SPARE_BYTES = 32
 """Up to this many bytes are added at random. A false match in one request then rarely repeats in the next."""
-FULL_ACK_COUNT = 8
-"""With this many new suspects since a request, its ack was probably too small for all that this node lacks."""
-ANSWERED_MAX = 16
-"""Suspects per ack. Their accusations are more than a datagram holds."""
+ANSWERED_MAX = 9
+"""Suspects per ack. Their accusations fit the smallest MTU that IPv6 allows."""
+REQUESTS_BURST = 8
+"""Requests of one member that are answered in a burst; after that, one per `PAUSE_INTERVALS`."""
 
 
 class AccusationPull:
@@ -48,6 +47,7 @@ class AccusationPull:
         self._pinger = pinger
         self._suspicions = suspicions
         self._asks_until = -inf
+        self._requests = Budget(PAUSE_INTERVALS * context.settings.probe_interval_s, REQUESTS_BURST)
 
     def handle_suspected(self, now: float, id: MemberId) -> None:
         """Start or continue asking if a new suspect belongs to a mass failure."""
@@ -76,8 +76,12 @@ class AccusationPull:
             self._arm(now)
 
     def _handle_ack(self, count_before: int, now: float, is_answered: bool) -> None:
-        """Ask again at once if the ack was full of news, because this node is then far behind the others."""
-        if is_answered and len(self._suspicions) - count_before >= FULL_ACK_COUNT:
+        """Ask again at once if the ack was full of news, because this node is then far behind the others.
+
+        On a saturated host an ack takes so long that gossip brings as many suspects meanwhile.
+        """
+        was_full = is_answered and len(self._suspicions) - count_before >= ANSWERED_MAX
+        if was_full and self._context.slowdown == 1:
             self._context.timers.arm(now, Timer.ACCUSATION_PULL)
 
     def _encode_suspects(self, now: float) -> bytes:
@@ -87,8 +91,13 @@ class AccusationPull:
         size = min(BYTES_PER_SUSPECT * len(known), BITMAP_SIZE_MAX - SPARE_BYTES) + context.rng.randint(1, SPARE_BYTES)
         return bitmap_of(known, size)
 
-    def missing_from(self, now: float, suspects: bytes) -> Iterator[Claim]:
-        """Yield the accusations against this node's suspects that a peer's bitmap lacks, the oldest suspicion first."""
-        missing = (id for id in self._suspicions if not may_contain(suspects, id))
-        for id in islice(missing, ANSWERED_MAX):
-            yield from self._gossip.accusations_against(now, id)
+    def missing_at(self, now: float, peer: MemberId, suspects: bytes) -> list[Claim]:
+        """Return accusations against this node's suspects that are not in a peer's bitmap, as many as an ack holds.
+
+        They are chosen at random. Otherwise the few that the peer defers or rejects would fill every ack.
+        """
+        if not self._gossip.is_proven(peer) or not self._requests.take(now, peer):
+            return []
+        missing = [id for id in self._suspicions if not may_contain(suspects, id)]
+        chosen = self._context.rng.sample(missing, min(len(missing), ANSWERED_MAX))
+        return [claim for id in chosen for claim in self._gossip.accusations_against(now, id)]

@@ -3,12 +3,14 @@
 import pytest
 
 from shoal.protocol.status import Status
+from shoal.protocol.swim.detector.accusation_pull import ANSWERED_MAX, REQUESTS_BURST
 from shoal.protocol.swim.detector.mass_failure import GROUP_MIN
 from shoal.protocol.swim.effects import Effect, Send
+from shoal.protocol.swim.gossip.gossiper import PAYLOAD_CAPACITY, SMALL_MTU_RESERVE
 from shoal.protocol.wire.field import pack
 from shoal.protocol.wire.member_bitmap import BITMAP_SIZE_MAX, bitmap_of, may_contain
 from shoal.protocol.wire.message import Ack, Packet, Ping
-from shoal.protocol.wire.packet import PACKET_SIZE_MAX, decode_packet, encode_packet
+from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.statement import decode_statement
 from tests.protocol.swim.bench import advance, deliver_message, only
 from tests.protocol.swim.detector.silent_host import accuse_as_silent, with_successors
@@ -61,10 +63,19 @@ def test_ack_carries_what_the_sender_lacks_in_one_datagram(lacking_count: int, m
     (send,) = only(Send, deliver_message(engine, 0.01, ping, sender=survivor))
 
     assert type(send.packet.messages[0]) is Ack
-    assert len(encode_packet(send.packet)) <= PACKET_SIZE_MAX
-    subjects = [claim.statement.subject for claim in send.packet.claims]
-    assert len(subjects) >= min(lacking_count, 8)
-    assert subjects == [victim.id for victim in lacking[: len(subjects)]]
+    assert len(encode_packet(send.packet)) <= PAYLOAD_CAPACITY - SMALL_MTU_RESERVE
+    subjects = {claim.statement.subject for claim in send.packet.claims}
+    assert len(subjects) == min(lacking_count, ANSWERED_MAX)
+    assert subjects <= {victim.id for victim in lacking}
+
+
+def test_repeated_requests_get_different_accusations_and_then_none(monkeypatch) -> None:
+    """The sender may have rejected the first ones, or may be using this node to amplify its traffic."""
+    monkeypatch.setattr("shoal.protocol.swim.gossip.broadcast_queue.BroadcastQueue.add", lambda *_, **__: None)
+    engine, _, survivor = suspecting(30)
+    acks = [only(Send, deliver_message(engine, 0.01, Ping(7, b"\0"), sender=survivor))[0] for _ in range(20)]
+    assert len({claim.statement for ack in acks[:3] for claim in ack.packet.claims}) > ANSWERED_MAX
+    assert not any(ack.packet.claims for ack in acks[REQUESTS_BURST:])
 
 
 @pytest.mark.parametrize("field", [b"", None, 5, "text", (1, 2)])
