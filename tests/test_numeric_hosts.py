@@ -101,7 +101,7 @@ def test_toml_integer_gets_the_suggestion(key: str) -> None:
 
 
 def test_interface_label_may_be_a_number(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("shoal.node.config.interface.interface_host", {"eth0:1": "10.0.0.1"}.get)
+    monkeypatch.setattr("shoal.node.config.parse.interface_host", {"eth0:1": "10.0.0.1"}.get)
     assert read_text(ADDRESS_SETTINGS["bind"], ("eth0:1:7000",), "here") == ("10.0.0.1", 7000)
 
 

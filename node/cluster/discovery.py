@@ -27,6 +27,7 @@ from shoal.protocol.bounded import back_off
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.refusal import IN_CLEAR, Refusal
 from shoal.protocol.ulid import format_ulid
+lazy from shoal.node.transport.mdns import interface_index, open_mdns
 
 SEARCH_S = 2.5
 """How long a new node searches before it counts as the first member. Responders may delay for 1.2 s, and the first
@@ -137,8 +138,6 @@ class Discovery:
 
     async def _run_session(self) -> None:
         """Announce and join until this node's address or interface changes, or the sockets stop working."""
-        from shoal.node.transport.mdns import interface_index, open_mdns
-
         host, address = location = self._locate()
         index = interface_index(host)
         instance = format_ulid(self._driver.engine.membership.own_id)

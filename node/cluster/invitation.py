@@ -30,6 +30,7 @@ from shoal.protocol.refusal import Refusal
 from shoal.protocol.swim.effects import Change, ChangeKind, PersistPresence
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.statement import Record
+lazy from shoal.node.cluster.identity_lookup import look_up_gossip_address  # not imported by a node without HTTP
 
 ADDRESS_LENGTH_MAX = 300
 """Characters: enough for the longest DNS name and a port."""
@@ -279,8 +280,6 @@ class Inviter:
 
 async def _look_up_over_http(addresses: Sequence[Address]) -> Address | None:
     """Return the gossip address that a node reports by HTTP; None if no node answers HTTP there."""
-    from shoal.node.cluster.identity_lookup import look_up_gossip_address  # not imported by a node without HTTP
-
     for address in addresses:
         if found := await look_up_gossip_address(address):
             return found

@@ -20,6 +20,7 @@ from shoal.node.runtime.host import prefer_thread
 from shoal.node.transport.resolver import RESOLVED_MAX, NoSuchName
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
+lazy from shoal.node.transport.srv import lookup_srv  # dnspython takes 60 ms and 4 MiB to import
 
 FILE_BYTES_MAX = 256 * 1_024
 """Also limits the output of a command."""
@@ -45,8 +46,6 @@ async def resolve_source(
         label = f"the output of {source}"
         entries = _split_entries(await run_seed_command(source, FILE_BYTES_MAX), label)
     else:
-        from shoal.node.transport.srv import lookup_srv  # dnspython takes 60 ms and 4 MiB to import
-
         label = source.name
         entries = await lookup_srv(source.name, source.server)
     found: dict[str, list[Address]] = {entry: [] for entry in entries[:RESOLVED_MAX]}

@@ -10,6 +10,7 @@ from shoal.protocol.address import AddressList, each_address
 from shoal.protocol.catalog.definition import CheckDefinition
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.url_mask import MASK, mask_url
+lazy from shoal.node.config.handler_spec import mask_spec
 
 
 def value_as_json(kind: Kind, value: object) -> Any:
@@ -26,8 +27,6 @@ def value_as_json(kind: Kind, value: object) -> Any:
         case Mapping():
             return dict(value)
         case tuple() if value and kind is Kind.HANDLERS:
-            from shoal.node.config.handler_spec import mask_spec
-
             return list(map(mask_spec, value))
         case tuple() if kind is Kind.SEEDS:
             return list(map(mask_seed, value))

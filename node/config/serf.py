@@ -18,6 +18,8 @@ from shoal.node.config.translation import Translation, complete_address, is_seed
 from shoal.node.runtime.suggestion import suggest
 from shoal.protocol.address import is_loopback, split_host_port
 from shoal.protocol.catalog.fields import kind_of, replace_surrogates
+lazy from shoal.node.config.advertised import keep_advertised_by_serf  # an agent does not need psutil
+lazy from shoal.node.config.consul.candidates import report_serf_interface  # an agent does not need psutil
 
 SERF_RPC = "127.0.0.1:7373"
 """Serf serves its RPC here by default, while Shoal's is off."""
@@ -152,8 +154,6 @@ class SerfTranslation(Translation):
         elif "bind" in self._serf and "bind" not in self.settings:
             self.notes.append("bind is not set, so the node will listen on every interface. Set it to an IP address.")
         elif host == "0.0.0.0" and "advertise" not in self._serf:
-            from shoal.node.config.advertised import keep_advertised_by_serf  # an agent does not need psutil
-
             keep_advertised_by_serf(self, port)
         if "advertise" in self._serf and "advertise" not in self.settings:
             self.notes.append("advertise is not set, so the node may advertise another address than Serf does.")
@@ -177,8 +177,6 @@ class SerfTranslation(Translation):
 
     def _bind_interface(self, name: str, port: int) -> None:
         """Bind to an interface even if this machine lacks it: without `bind`, the node would listen on all of them."""
-        from shoal.node.config.consul.candidates import report_serf_interface  # an agent does not need psutil
-
         bind = self.settings["bind"] = f"{replace_surrogates(name)}:{port}"
         try:
             read_value(BY_KEY["bind"], bind, "interface")

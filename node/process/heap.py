@@ -6,11 +6,10 @@ as it was with them, and grow further with each new connection.
 """
 
 from contextlib import suppress
+lazy import ctypes  # most agents never get here
 
 
 def trim_heap() -> None:
     """Release the unused pages of the C heap. Other C libraries lack the function, and do this on their own."""
     with suppress(ImportError, AttributeError, OSError):
-        import ctypes  # most agents never get here
-
         ctypes.CDLL(None).malloc_trim(0)

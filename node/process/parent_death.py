@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import MutableMapping
+lazy import ctypes
 
 VARIABLE = "SHOAL_DIE_WITH_PARENT"
 PR_SET_PDEATHSIG = 1
@@ -26,8 +27,6 @@ def die_with_parent(environ: MutableMapping[str, str] = os.environ) -> None:
     if not parent_id.isdecimal():
         return
     if sys.platform == "linux":
-        import ctypes
-
         ctypes.CDLL(None, use_errno=True).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     else:
         threading.Thread(target=_watch, args=(int(parent_id),), name="parent-death", daemon=True).start()

@@ -7,10 +7,8 @@ and each run of its check would add another.
 import os
 import signal
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from psutil import Process
+lazy import psutil  # most nodes never need it
 
 
 def kill_group(pid: int) -> None:
@@ -23,12 +21,12 @@ class ProcessTree:
     """The processes that a program had when it was killed."""
 
     def __init__(self) -> None:
-        self._processes: list[Process] = []
+        self._processes: list[psutil.Process] = []
 
     def kill(self, pid: int) -> None:
         """Kill a group's leader, which must not have been reaped, and all of its descendants. Blocks."""
         try:
-            import psutil  # most agents never need it
+            import psutil  # noqa: PLC0415  # an embedded node may first load it here, and that can fail
         except ImportError, OSError:  # no file descriptor is free
             kill_group(pid)
             return
@@ -46,8 +44,6 @@ class ProcessTree:
         """Return the ID of a process that is still there. It may belong to another user, or be stuck in the kernel."""
         if not self._processes:
             return None
-        import psutil
-
         while self._processes:
             process = self._processes[-1]
             with suppress(psutil.Error, OSError):

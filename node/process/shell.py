@@ -12,6 +12,7 @@ import sys
 from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
+lazy from shutil import which  # every command imports this module, and shutil loads three compression libraries
 
 from shoal.protocol.escape import escape
 
@@ -73,8 +74,6 @@ def shoal_command() -> str:
 
 
 def _which(name: str) -> str | None:
-    from shutil import which  # every command imports this module, and shutil loads three compression libraries
-
     return which(name)
 
 

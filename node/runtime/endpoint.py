@@ -17,6 +17,7 @@ from socket import AF_INET, AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SocketKind, soc
 from typing import Self
 
 import trio
+lazy import psutil  # most agents never need it
 
 from shoal.node.runtime.shortage import find_shortage
 from shoal.node.runtime.sockets import bind_socket, bound_address, describe_bind_error, is_dual_stack
@@ -247,7 +248,5 @@ class InheritedEndpoint(Endpoint):
 
 
 def _machine_hosts(family: int) -> list[str]:
-    import psutil  # most agents never need it
-
     entries = (entry for interface in psutil.net_if_addrs().values() for entry in interface)
     return list(dict.fromkeys(entry.address for entry in entries if entry.family == family))

@@ -14,8 +14,6 @@ A process at its limit of tasks cannot start a thread. Work that is normally bri
 directory, then runs on the event loop (`run_in_thread`). Work that waits for another machine fails (`require_thread`).
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket
@@ -26,13 +24,10 @@ from contextvars import ContextVar
 from functools import cached_property
 from pathlib import Path
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING
+
+lazy import trio  # commands read the clock too, and start faster without Trio
 
 from shoal.node.runtime.shortage import NO_THREADS, NoThread
-
-if TYPE_CHECKING:
-    import trio  # imported on use: commands read the clock too, and start faster without Trio
-
 
 _UPTIME_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Both include the time that the machine was suspended, the first on Linux and the second on macOS."""
@@ -88,14 +83,10 @@ class Host:
 
     def to_trio_socket(self, opened: socket.socket) -> trio.socket.SocketType:
         """Return the async form of a TCP socket from `open_socket`."""
-        import trio
-
         return trio.socket.from_stdlib_socket(opened)
 
     async def wait_readable(self, opened: socket.socket) -> None:
         """Wait for a datagram on a UDP socket from `open_socket`."""
-        import trio
-
         await trio.lowlevel.wait_readable(opened)
 
 
@@ -140,8 +131,6 @@ async def prefer_thread[T](
     work: Callable[[], T], limiter: trio.CapacityLimiter | None = None, *, abandon_on_cancel: bool = False
 ) -> T:
     """Run work in a thread of the real machine, or on the event loop if none can be started."""
-    import trio
-
     try:
         return await require_thread(work, limiter, abandon_on_cancel=abandon_on_cancel)
     except NoThread:
@@ -159,8 +148,6 @@ async def require_thread[T](
     Raises:
         NoThread: no thread can be started, and the work has not begun.
     """
-    import trio
-
     has_begun = False
 
     def begin() -> T:

@@ -116,7 +116,7 @@ class Regexp:
             BadRegexp: it is malformed or too large, or RE2 is not installed.
         """
         try:
-            import re2  # imported on first use, because it takes 2.6 MiB
+            import re2  # noqa: PLC0415  # an optional package, which takes 2.6 MiB
         except ImportError:
             raise MissingRe2(PACKAGE_MISSING) from None
 

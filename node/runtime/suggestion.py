@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+lazy from difflib import get_close_matches  # only needed after a mistake
 
 from shoal.protocol.escape import truncate
 from shoal.protocol.url_mask import mask_if_url
@@ -30,8 +31,6 @@ def suggest(word: str, known: Iterable[str]) -> str:
 
 def find_near(word: str, known: Iterable[str]) -> list[str]:
     """Return up to two known words that differ by a typo, or else share a whole word ("bind_addr" and "bind")."""
-    from difflib import get_close_matches  # only needed after a mistake
-
     names = sorted(known)
     shared = _shared_start([word, *names])  # otherwise all SHOAL_* names would look similar
     rests = {name[len(shared) :]: name for name in names}
@@ -49,8 +48,6 @@ def find_typo(word: str, known: Iterable[str]) -> str | None:
 
     A word that begins with punctuation, such as "#port", was commented out on purpose.
     """
-    from difflib import get_close_matches
-
     names = {_letters(name): name for name in known}
     wanted = _letters(word[:WORD_LENGTH_MAX])
     if wanted in names:

@@ -10,6 +10,8 @@ from contextlib import suppress
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
+lazy import psutil  # slow to import, and most nodes never get here
+
 from shoal.node.runtime.stable_address import find_drawbacks
 from shoal.node.transport.resolver import default_route_host, ip_versions, is_own_host, source_host
 from shoal.protocol.address import Address, is_loopback
@@ -70,8 +72,6 @@ def _rank(host: str) -> int:
 
 
 def _is_running(host: str) -> bool:
-    import psutil  # slow to import, and most nodes never get here
-
     assignment = _find_assignment(host)
     with suppress(OSError, KeyError):
         return assignment is None or bool(psutil.net_if_stats()[assignment.interface].isup)
@@ -87,8 +87,6 @@ def _is_in_subnet(host: str, own_host: str) -> bool:
 
 
 def _find_assignment(host: str) -> _Assignment | None:
-    import psutil
-
     with suppress(OSError):
         for name, entries in psutil.net_if_addrs().items():
             for entry in entries:

@@ -2,32 +2,27 @@
 
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from importlib import import_module
 
 import trio
 
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
-
-if TYPE_CHECKING:
-    from shoal.agent.handlers.dispatch import Dispatcher
-    from shoal.node.config.handlers import HandlerSpec
+lazy from shoal.agent.handlers.dispatch import Dispatcher
+lazy from shoal.agent.handlers.webhook import check_webhook  # scripts need no HTTP client
+lazy from shoal.node.config.handlers import HandlerSpec, handler_specs
 
 _log = logging.getLogger("shoal.handler")
 
 
-def check_handlers(config: Config) -> "tuple[HandlerSpec, ...]":
+def check_handlers(config: Config) -> tuple[HandlerSpec, ...]:
     """Return the configured handlers. Raises ConfigError if one of them cannot run."""
     if not config.has_handlers:
         return ()
-    import shoal.agent.handlers.dispatch  # noqa: F401  # importing it later would stall the running node
-    from shoal.node.config.handlers import handler_specs
-
+    import_module("shoal.agent.handlers.dispatch")  # importing it later would stall the running node
     specs = handler_specs(config)
     for spec in specs:
         if spec.url:
-            from shoal.agent.handlers.webhook import check_webhook  # scripts need no HTTP client
-
             check_webhook(spec)
     return specs
 
@@ -51,8 +46,6 @@ class Handlers:
         """Check the handlers or raise InvalidRequest. Return a function that switches to them and lists the changes."""
         if self._dispatcher is None and not config.has_handlers:
             return list
-        from shoal.agent.handlers.dispatch import Dispatcher
-
         specs = check_handlers(config)
 
         def apply() -> list[str]:

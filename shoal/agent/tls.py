@@ -5,7 +5,6 @@ import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -19,9 +18,8 @@ from shoal.node.storage.pem_file import BUNDLE_SIZE_MAX, BadPem, first_certifica
 from shoal.node.tls.authority import read_ca_certificate
 from shoal.node.tls.validity import Validity
 from shoal.protocol.address import Address
-
-if TYPE_CHECKING:
-    from shoal.node.tls.renewal import Renewal
+lazy from shoal.node.tls.chain import chain_periods
+lazy from shoal.node.tls.renewal import Renewal
 
 VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
@@ -61,7 +59,7 @@ class ConfiguredTls:
 class AutomaticTls:
     """Serves this host's certificate from the cluster's CA, and each renewed one."""
 
-    def __init__(self, renewal: "Renewal", config: Config, on_certificate: OnCertificate) -> None:
+    def __init__(self, renewal: Renewal, config: Config, on_certificate: OnCertificate) -> None:
         self._renewal = renewal
         self._config = config
         self._on_certificate = on_certificate
@@ -177,8 +175,6 @@ def certificate_periods(config: Config) -> list[Validity]:
     """
     if config.http_tls_cert is None:
         return []
-    from shoal.node.tls.chain import chain_periods
-
     with reported_at("http_tls_cert"):
         periods = chain_periods(read_certificates(config.http_tls_cert), _known_authorities(config))
     if not periods:

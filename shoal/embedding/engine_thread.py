@@ -12,6 +12,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from secrets import token_hex
+lazy import asyncio  # threaded programs do not pay for the import
 
 import trio
 
@@ -96,8 +97,6 @@ class EngineThread(Bridge):
             process_exit.unregister(self._leave_at_exit)
 
     async def stop_from_asyncio(self) -> None:
-        import asyncio  # threaded programs do not pay for the import
-
         try:
             await asyncio.to_thread(self.stop)
         except RuntimeError:  # no thread can be started to wait in

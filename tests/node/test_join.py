@@ -133,7 +133,7 @@ async def test_srv_records_keep_their_order(tmp_path: Path, monkeypatch: pytest.
     async def lookup_srv(*_: object) -> list[str]:
         return ["127.0.0.1:1", "127.0.0.1:2"]
 
-    monkeypatch.setattr("shoal.node.transport.srv.lookup_srv", lookup_srv)
+    monkeypatch.setattr("shoal.node.cluster.seed_list.lookup_srv", lookup_srv)
     config = Config.local(name="n1", data_dir=tmp_path, bind="127.0.0.1:0", join=("srv+seeds.test",))
     async with bring_up(config) as node:  # it does not dial its seeds
         assert await _first_ports(node, "srv+seeds.test") == {1}

@@ -13,6 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+lazy import psutil  # most agents never need it
+
 from shoal.api.consul.answers import ConsulHost
 from shoal.api.consul.handlers import json_response
 from shoal.api.facade.tokens import Scope
@@ -170,8 +172,6 @@ def _disk() -> dict[str, Any]:
 
 
 def _file_system() -> str:
-    import psutil  # most agents never need it
-
     try:
         mounts = psutil.disk_partitions(all=True)  # a container's root is not a physical device
     except OSError:
@@ -181,8 +181,6 @@ def _file_system() -> str:
 
 def _boot_time() -> int:
     """Return the Unix time of the boot, or 0 if it is unknown."""
-    import psutil
-
     try:
         return int(psutil.boot_time())
     except OSError, RuntimeError:  # RuntimeError: /proc/stat has no boot time
@@ -190,8 +188,6 @@ def _boot_time() -> int:
 
 
 def _process_count() -> int:
-    import psutil
-
     try:
         return len(psutil.pids())
     except OSError, IndexError:  # IndexError: /proc is an empty directory

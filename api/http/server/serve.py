@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Callable
 from functools import partial
 from socket import socket
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -19,9 +19,7 @@ from shoal.api.http.server.transport import DetectingTransport, PlainTransport, 
 from shoal.node.runtime.endpoint import Endpoint
 from shoal.node.runtime.scheduler import cancel_when
 from shoal.protocol.address import Address, canonical_host, is_loopback
-
-if TYPE_CHECKING:
-    from shoal.api.http.server.hypercorn_connection import HypercornConnection
+lazy from shoal.api.http.server.hypercorn_connection import HypercornConnection, HypercornConnections
 
 GRACE_S: Final = 2.0
 """How long running requests may take to finish at shutdown."""
@@ -70,8 +68,6 @@ class _Server:
         self._closing = trio.Event()
         self._connection_type: Callable[..., Connection | HypercornConnection] = Connection
         if config.uses_hypercorn:
-            from shoal.api.http.server.hypercorn_connection import HypercornConnections
-
             hypercorn = HypercornConnections(config.connections_max)
             self._connection_type = hypercorn.open
             self.limit = ConnectionLimit(hypercorn.connections_max)
@@ -108,7 +104,7 @@ class _Server:
         except OSError:  # the client has disconnected already
             accepted.close()
 
-    async def _serve(self, connection: "Connection | HypercornConnection") -> None:
+    async def _serve(self, connection: Connection | HypercornConnection) -> None:
         with self._listener.supervisor.contain(__name__):
             await connection.run()
 
