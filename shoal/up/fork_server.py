@@ -27,13 +27,14 @@ from pathlib import Path
 from random import Random
 
 from shoal.node.process import parent_death
+from shoal.node.process.interpreter import PYTHON
 
 REQUEST_SIZE_MAX = 256 * 1024
 """More than the socket accepts in one message, which is about 200 KiB."""
 DESCRIPTORS = 4
 NETWORK = Path("/proc/thread-self/ns/net")
 """The network namespace of the calling thread."""
-COMMAND = (sys.executable, "-m", "shoal")
+COMMAND = (*PYTHON, "-m", "shoal")
 """The command that runs this installation of Shoal."""
 
 

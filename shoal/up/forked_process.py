@@ -17,6 +17,7 @@ from functools import cache
 from pathlib import Path
 from typing import IO, Any
 
+from shoal.node.process.interpreter import PYTHON
 from shoal.up.fork_server import NETWORK, StartRequest
 
 CAN_FORK = sys.platform == "linux"
@@ -77,7 +78,7 @@ class ForkServer:
         self._control, other = socket.socketpair(type=socket.SOCK_SEQPACKET)
         with other:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", "shoal.cli.preload", "-" * PADDING_SIZE],
+                [*PYTHON, "-m", "shoal.cli.preload", "-" * PADDING_SIZE],
                 stdin=other.fileno(), stdout=subprocess.DEVNULL, process_group=0,
             )  # fmt: skip
         atexit.register(self.close)

@@ -38,6 +38,12 @@ if order is not None:
     print(held.random())
 """
 """A server whose children print a random number of a generator that existed before them."""
+VERSION_FROM_CHILDREN = """
+import os, sys
+from shoal.up.child import COMMAND, start_shoal
+for executed_or_forked in (COMMAND, None):
+    start_shoal(executed_or_forked, ["version"], sys.stdout, sys.stderr, os.environ).wait(60)
+"""
 
 
 @pytest.fixture
@@ -147,3 +153,9 @@ def test_signal_to_a_child_whose_exit_is_not_reported_yet_is_ignored() -> None:
         process.send_signal(0)
         report.write(b"0\n")
     assert process.wait() == 0
+
+
+def test_children_of_an_isolated_python_ignore_the_variables_of_another(tmp_path: Path) -> None:
+    """The Debian package runs `python -I`, since PYTHONHOME is meant for the host's Python."""
+    done = programs.run(sys.executable, "-I", "-c", VERSION_FROM_CHILDREN, env=_environ() | {"PYTHONHOME": tmp_path})
+    assert done.stdout.count(VERSION) == 2, done.stderr
