@@ -9,16 +9,16 @@ import gc
 import sys
 from typing import NoReturn
 
+lazy from shoal.cli.root import run
+lazy from shoal.node.process.early_signals import catch_early_signals
+
 
 def main() -> NoReturn:
     """Run the command line and exit: 0 done, 1 failed, 2 usage, 130 interrupted."""
     try:
-        if sys.argv[1:2] == ["agent"]:  # before the imports, which take most of the startup time
-            from shoal.node.process.early_signals import catch_early_signals
-
+        if sys.argv[1:2] == ["agent"]:  # before `run` is imported, which takes most of the startup time
             catch_early_signals()
         gc.disable()  # until `resume_gc`
-        from shoal.cli.root import run
+        run()
     except KeyboardInterrupt:  # the imports take long enough for a Ctrl-C
         sys.exit(130)
-    run()

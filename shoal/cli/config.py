@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from tempfile import TemporaryDirectory
 
 import click
 
@@ -30,9 +31,17 @@ from shoal.node.process.shell import escape_message
 from shoal.node.storage.error import StoreError
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-
-if TYPE_CHECKING:
-    from shoal.node.config.translation import Translation
+lazy from shoal.agent import dry_run
+lazy from shoal.agent.missing_programs import find_missing_programs
+lazy from shoal.node.acl_guard import add_operator_key, find_obligations, read_history
+lazy from shoal.node.cluster.enrollment import read_join_token
+lazy from shoal.node.cluster.seed_list import find_unusable_files
+lazy from shoal.node.config.importer import import_files
+lazy from shoal.node.config.translation import Translation
+lazy from shoal.node.storage.data_files import read_inheritance_file
+lazy from shoal.node.storage.database import DATABASE_NAME
+lazy from shoal.node.storage.new_files import INHERITANCE_FILE_NAME, KEY_FILE_NAME
+lazy from shoal.node.storage.preview import preview_store
 
 
 @click.group(cls=CommandGroup)
@@ -117,8 +126,6 @@ def import_config(files: tuple[Path, ...]) -> None:
       shoal config import /etc/serf/serf.json > shoal.toml
       shoal config import /etc/consul.d > shoal.toml
     """
-    from shoal.node.config.importer import import_files
-
     try:
         translation, warnings = import_files(files)
     except InvalidRequest as error:
@@ -132,12 +139,8 @@ def import_config(files: tuple[Path, ...]) -> None:
         print_text(f"shoal: warning: {escape_message(warning)}", err=True)
 
 
-def _find_obstacle(translation: "Translation") -> str:
+def _find_obstacle(translation: Translation) -> str:
     """Return why `config check` would reject imported settings, such as an address of another machine, if it would."""
-    from tempfile import TemporaryDirectory
-
-    from shoal.agent import dry_run
-
     try:
         with suppress(OSError), TemporaryDirectory() as directory:  # the real one may need the agent's user
             imported = Config.from_values({**translation.settings, "data_dir": directory}, "the new file")
@@ -151,9 +154,6 @@ def _find_obstacle(translation: "Translation") -> str:
 
 def _find_data_dir(loaded: Loaded) -> Path:
     """Return the local agent's data directory, which may be the systemd unit's unless one is configured."""
-    from shoal.node.storage.database import DATABASE_NAME
-    from shoal.node.storage.new_files import KEY_FILE_NAME
-
     configured = loaded.config.data_dir
     for directory in candidate_directories(configured if "data_dir" in loaded.config.given else None):
         if any(is_candidate(directory / name) for name in (DATABASE_NAME, KEY_FILE_NAME)):
@@ -175,11 +175,6 @@ def _may_read(path: Path) -> bool:
 
 def _inherit(loaded: Loaded) -> Loaded:
     """Add the settings that the node received for its join token, or check the token if it has yet to use it."""
-    from shoal.node.cluster.enrollment import read_join_token
-    from shoal.node.storage.data_files import read_inheritance_file
-    from shoal.node.storage.new_files import INHERITANCE_FILE_NAME
-    from shoal.node.storage.preview import preview_store
-
     directory = _find_data_dir(loaded)
     inheritance = None
     has_database = False
@@ -204,9 +199,6 @@ def _inherit(loaded: Loaded) -> Loaded:
 
 def _add_operator_key(loaded: Loaded) -> Loaded:
     """Add the operator key that the node takes from a key file, or has kept from one."""
-    from shoal.node.acl_guard import add_operator_key, find_obligations, read_history
-    from shoal.node.storage.preview import preview_store
-
     config = loaded.config
     if config.revocation_operator_key is not None:
         return loaded
@@ -223,8 +215,6 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
     """Load and validate the configuration. Raises BadSetting if the agent would not start with it."""
     try:
         loaded = _add_operator_key(_inherit(load(flags, os.environ)))
-        from shoal.agent import dry_run  # imports the HTTP stack, so only after the settings have parsed
-
         dry_run.check_start(loaded.config)
         if check_machine:
             dry_run.check_on_this_machine(loaded.config)
@@ -232,9 +222,6 @@ def _load(flags: Mapping[str, Any], *, check_machine: bool = False) -> Loaded:
         raise BadSetting(str(error)) from None
     warnings = list(loaded.config.definitions.warnings)
     if check_machine:
-        from shoal.agent.missing_programs import find_missing_programs
-        from shoal.node.cluster.seed_list import find_unusable_files
-
         warnings += find_missing_programs(loaded.config)
         warnings += find_unusable_files(loaded.config.join)
     for warning in warnings:

@@ -11,6 +11,7 @@ from shoal.cli.output import format_time, print_json, print_json_line
 from shoal.cli.parameter import PathParam
 from shoal.cli.root import Failure
 from shoal.cli.session import Session, agent_command
+from shoal.node.storage.file import write_new_file
 from shoal.protocol.escape import escape, quote
 
 LINES_MAX = 512
@@ -68,8 +69,6 @@ def debug(session: Session, file: Path | None) -> None:
       shoal debug
       shoal debug --json | jq .health
     """
-    from shoal.node.storage.file import write_new_file
-
     bundle = session.client.debug()
     if session.as_json and file is None:
         print_json(bundle)

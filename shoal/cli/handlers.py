@@ -2,9 +2,10 @@
 
 import os
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy import trio
 
 from shoal.cli.agent import BadSetting
 from shoal.cli.lazy_group import CommandGroup
@@ -16,10 +17,14 @@ from shoal.node.config.load import load
 from shoal.node.config.schema import Kind, show_value
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
-
-if TYPE_CHECKING:
-    from shoal.agent.handlers.event import HandlerEvent, Trial
-    from shoal.node.config.handlers import HandlerSpec
+from shoal.protocol.ulid import format_ulid
+lazy from shoal.agent.handlers.event import HandlerEvent, Origin, Trial
+lazy from shoal.agent.handlers.sample import SAMPLE_ID, sample_event
+lazy from shoal.agent.handlers.script import agent_environment, run_script
+lazy from shoal.agent.handlers.webhook import try_webhook
+lazy from shoal.api.facade.serf_events import serf_tags
+lazy from shoal.node.config.handlers import HandlerSpec, handler_specs
+lazy from shoal.node.config.selector import KINDS, parse_item
 
 
 @click.group(cls=CommandGroup)
@@ -79,10 +84,6 @@ def test(event: str, payload: str, only: str | None, member: str, as_json: bool,
       shoal handlers test member-failed --config /etc/shoal/shoal.toml
       shoal handlers test query:load --event-handler 'query:load=uptime' --json
     """
-    import trio
-
-    from shoal.agent.handlers.sample import sample_event
-
     kind, name = _read_event(event, payload)
     config, specs = _load(flags)
     names = [spec.name for spec in specs]
@@ -116,7 +117,7 @@ def test(event: str, payload: str, only: str | None, member: str, as_json: bool,
         raise Failure(f"failed: {', '.join(failed)}")
 
 
-def _print_trial(name: str, trial: "Trial") -> None:
+def _print_trial(name: str, trial: Trial) -> None:
     outcome = "ok" if trial.ok else "failed"
     print_text(escape(f"{name}: {outcome}, {trial.summary}"))
     for line in trial.output.splitlines():
@@ -124,24 +125,14 @@ def _print_trial(name: str, trial: "Trial") -> None:
         click.echo("  " + "\t".join(map(format_payload, fields)))
 
 
-async def _try(spec: "HandlerSpec", event: "HandlerEvent", config: Config) -> "Trial":
-    from shoal.agent.handlers.event import Origin
-    from shoal.agent.handlers.sample import SAMPLE_ID
-    from shoal.agent.handlers.script import agent_environment, run_script
-    from shoal.api.facade.serf_events import serf_tags
-    from shoal.protocol.ulid import format_ulid
-
+async def _try(spec: HandlerSpec, event: HandlerEvent, config: Config) -> Trial:
     origin = Origin(config.name, format_ulid(SAMPLE_ID), serf_tags(config))
     if spec.script:
         return await run_script(spec, event, origin, agent_environment(config))
-    from shoal.agent.handlers.webhook import try_webhook
-
     return await try_webhook(spec, event, origin)
 
 
 def _read_event(text: str, payload: str) -> tuple[str, str]:
-    from shoal.node.config.selector import KINDS, parse_item
-
     try:
         item = parse_item(text)
     except ValueError as error:
@@ -153,9 +144,7 @@ def _read_event(text: str, payload: str) -> tuple[str, str]:
     return item.kind, item.name
 
 
-def _load(flags: Mapping[str, Any]) -> tuple[Config, tuple["HandlerSpec", ...]]:
-    from shoal.node.config.handlers import handler_specs
-
+def _load(flags: Mapping[str, Any]) -> tuple[Config, tuple[HandlerSpec, ...]]:
     try:
         config = load(flags, os.environ).config
         return config, handler_specs(config)
@@ -163,7 +152,7 @@ def _load(flags: Mapping[str, Any]) -> tuple[Config, tuple["HandlerSpec", ...]]:
         raise BadSetting(str(error)) from None
 
 
-def _describe(spec: "HandlerSpec") -> dict[str, object]:
+def _describe(spec: HandlerSpec) -> dict[str, object]:
     target = {"script": spec.target} if spec.script else {"url": spec.target, "format": spec.format}
     return {
         "name": spec.name,

@@ -1,5 +1,6 @@
 """The `history` command."""
 
+import datetime as dt
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -102,8 +103,6 @@ def _opening_states(answer: JournalAnswer, name: str, until: str) -> Iterator[Jo
 
 def _is_after(moment: str, limit: str) -> bool:
     """Compare two timestamps. The result is false if the limit is empty, or an age."""
-    import datetime as dt
-
     try:
         return dt.datetime.fromisoformat(moment) > dt.datetime.fromisoformat(limit)
     except ValueError, TypeError:
@@ -133,8 +132,6 @@ def _notes(answer: JournalAnswer, name: str, since: str, kinds: tuple[str, ...])
 
 def _as_timestamp(text: str) -> str:
     """Add this host's zone to a local time. A time of day means its latest occurrence. The agent checks the rest."""
-    import datetime as dt
-
     try:
         if ":" in text[1:3]:
             now = dt.datetime.now().astimezone()

@@ -12,6 +12,7 @@ from shoal.node.config.schema import DEFAULT_GOSSIP_PORT
 from shoal.protocol.address import is_loopback
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.escape import escape
+lazy from shoal.protocol.security.join_token import PREFIX, parse_join_token
 
 JOIN_TOKENS_PATH = "/v1/cluster/join-tokens"
 CREATE_TIMEOUT_S = 30.0
@@ -97,8 +98,6 @@ def revoke(session: Session, token_id: str) -> None:
     Example:
       shoal join-token revoke 1f2e3d4c
     """
-    from shoal.protocol.security.join_token import PREFIX, parse_join_token
-
     if token_id.strip().startswith(PREFIX):  # a secret does not belong in a URL
         try:
             token_id = parse_join_token(token_id).id

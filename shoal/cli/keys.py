@@ -16,6 +16,10 @@ from shoal.cli.session import Session, agent_command, suggest_command
 from shoal.client.http import KEY_CHANGE_TIMEOUT_S, ROTATE_TIMEOUT_S
 from shoal.node.process.shell import quote_path
 from shoal.protocol.escape import escape
+lazy from shoal.cli.operator_signature import OperatorSignature, parse_key_id
+lazy from shoal.node.storage.key_file import write_key_file, write_signing_key
+lazy from shoal.protocol.license.signing_key import format_public_key
+lazy from shoal.protocol.wire.key_change import KeyStep
 
 KEYS_PATH = "/v1/cluster/keys"
 KEY_STATES = {"primary": "in use", "held": "installed"}
@@ -58,8 +62,6 @@ def new(file: Path) -> None:
     Example:
       shoal keys new cluster.key
     """
-    from shoal.node.storage.key_file import write_key_file
-
     write_key_file(file)
     print_text(f"wrote {file}; keep it secret, and start each node with `shoal agent --key-file {quote_path(file)}`")
 
@@ -77,9 +79,6 @@ def operator(file: Path) -> None:
     Example:
       shoal keys operator operator.key
     """
-    from shoal.node.storage.key_file import write_signing_key
-    from shoal.protocol.license.signing_key import format_public_key
-
     key = write_signing_key(file)
     print_text(f"wrote {file}; start each node with --revocation-operator-key {format_public_key(key.public_key)}")
 
@@ -145,8 +144,6 @@ def rotate(session: Session, operator_key: Path | None) -> None:
 
 def rotate_key(session: Session, operator_key: Path | None, just_revoked: Sequence[str] = ()) -> RotationAnswer:
     """Replace the cluster key, signing the changes if an operator key is given."""
-    from shoal.cli.operator_signature import OperatorSignature
-
     body = None
     if operator_key is not None:
         body = {"statements": OperatorSignature(session.client, operator_key).rotation(just_revoked)}
@@ -170,8 +167,6 @@ def add(session: Session, operator_key: Path | None) -> None:
     Example:
       shoal keys add
     """
-    from shoal.cli.operator_signature import OperatorSignature
-
     body = {} if operator_key is None else {"statement": OperatorSignature(session.client, operator_key).new_key()}
     response = session.client.request("POST", KEYS_PATH, body=body, answer=KeyAnswer)
     key_id = response["id"]
@@ -228,9 +223,6 @@ def _change_key(session: Session, step: str, key_id: str, operator_key: Path | N
     """Use or retire a key, signing the request if an operator key is given."""
     if operator_key is None:
         return (session.client.use_key if step == "use" else session.client.retire_key)(key_id, force=force)
-    from shoal.cli.operator_signature import OperatorSignature, parse_key_id
-    from shoal.protocol.wire.key_change import KeyStep
-
     if all(key["id"] != key_id for key in session.client.keys()["keys"]):
         raise Failure(f"unknown key {escape(key_id)}; see `shoal keys list`")
     statement = OperatorSignature(session.client, operator_key).key_change(KeyStep[step.upper()], parse_key_id(key_id))

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable, Mapping
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 import click
+lazy from click.shell_completion import CompletionItem
 
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
+lazy from shoal.cli.hints import describe_unknown_command
 
 Table = Mapping[str, tuple[str, str]]
 """Maps a command's name to its location ("module:attribute") and its one-line summary."""
@@ -64,8 +64,6 @@ class CommandGroup(click.Group):
 
     def refuse(self, ctx: click.Context, name: str) -> None:
         """Exit with a usage error about an unknown command."""
-        from shoal.cli.hints import describe_unknown_command
-
         ctx.fail(describe_unknown_command(ctx, name, self.list_commands(ctx)))
 
 
@@ -92,10 +90,8 @@ class LazyGroup(CommandGroup):
         command: click.Command = getattr(import_module(module), attribute)
         return command
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command's name without importing any."""
-        from click.shell_completion import CompletionItem
-
         named = [
             CompletionItem(name, help=line) for name, (_, line) in self.table.items() if name.startswith(incomplete)
         ]

@@ -3,7 +3,7 @@
 import re
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 import msgspec
@@ -16,12 +16,14 @@ from shoal.cli.session import Session, agent_command
 from shoal.client.typed import convert
 from shoal.node.clock import unix_ms
 from shoal.node.process.shell import quote_path
+from shoal.node.storage.file import write_new_file
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.escape import escape
 from shoal.protocol.license.utc_time import format_utc, parse_utc
-
-if TYPE_CHECKING:  # the license modules load libsodium, so they are imported where they are needed
-    from shoal.protocol.license.license import License
+lazy from shoal.node.cluster.license_file import read_license_file
+lazy from shoal.node.storage.key_file import read_signing_key, write_signing_key
+lazy from shoal.protocol.license.license import License, issue_license
+lazy from shoal.protocol.license.signing_key import format_public_key, parse_public_key
 
 LICENSE_PATH = "/v1/cluster/license"
 LICENSE_MODE = 0o644
@@ -125,8 +127,6 @@ def verify(file: Path, issuers: tuple[str, ...], as_json: bool) -> None:
       shoal license verify acme.license \\
         --issuer A6EHv/POEL4dcN0Y50vAmWfk1jCbpQ1fHdyGZBJVMbg=
     """
-    from shoal.protocol.license.signing_key import parse_public_key
-
     try:
         trusted = tuple(parse_public_key(key) for key in issuers)
     except InvalidRequest as error:
@@ -166,12 +166,8 @@ def apply(session: Session, file: Path) -> None:
 
 def _issue(
     file: Path, license_id: str, max_nodes: int, expires: str, issuer: Path | None, new_issuer: Path | None
-) -> "License":
+) -> License:
     """Sign and write a license. If that fails, no file is left behind, including a newly created issuer key."""
-    from shoal.node.storage.file import write_new_file
-    from shoal.node.storage.key_file import read_signing_key, write_signing_key
-    from shoal.protocol.license.license import issue_license
-
     if file.exists():
         raise InvalidRequest(f"{file} already exists and will not be overwritten")
     if file == new_issuer:
@@ -205,16 +201,12 @@ def _read_expiry(text: str, now_ms: int) -> int | None:
         raise click.BadParameter(f"{error}, or {NEVER}", param_hint="--expires") from None
 
 
-def _read(file: Path, trusted: tuple[bytes, ...]) -> "License":
-    from shoal.node.cluster.license_file import read_license_file
-
+def _read(file: Path, trusted: tuple[bytes, ...]) -> License:
     return read_license_file(file, trusted)
 
 
-def _as_json(license: "License") -> dict[str, Any]:
+def _as_json(license: License) -> dict[str, Any]:
     """Return a license in the format of the agent's response, without the fields that only an agent knows."""
-    from shoal.protocol.license.signing_key import format_public_key
-
     expires_at_ms = license.expires_at_ms
     return {
         "license_id": license.license_id,
@@ -226,7 +218,7 @@ def _as_json(license: "License") -> dict[str, Any]:
     }
 
 
-def _expiry(license: "License") -> str:
+def _expiry(license: License) -> str:
     if license.expires_at_ms is not None and license.expires_at_ms <= unix_ms():
         return f"expired {format_utc(license.expires_at_ms)}"
     return license.describe_expiry()

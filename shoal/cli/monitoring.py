@@ -10,6 +10,11 @@ from shoal.cli.session import Session, agent_command, repeat_connection_options
 from shoal.node.process.shell import escape_message
 from shoal.protocol.address import split_host_port
 from shoal.protocol.escape import escape
+lazy from shoal.monitoring.directory import write_directory
+lazy from shoal.monitoring.files import render_files
+lazy from shoal.monitoring.next_steps import list_steps, list_warnings
+lazy from shoal.monitoring.shared_name import find_shared_name
+lazy from shoal.monitoring.survey import survey_cluster
 
 DEFAULT_DIRECTORY = Path("monitoring")
 OUTCOMES = {
@@ -57,12 +62,6 @@ def monitoring(session: Session, directory: Path | None, addresses: tuple[str, .
       shoal config monitoring
       shoal config monitoring /etc/prometheus --http https://10.0.0.1:4646 --ca-file ca.pem
     """
-    from shoal.monitoring.directory import write_directory
-    from shoal.monitoring.files import render_files
-    from shoal.monitoring.next_steps import list_steps, list_warnings
-    from shoal.monitoring.shared_name import find_shared_name
-    from shoal.monitoring.survey import survey_cluster
-
     ctx = click.get_current_context()
     directory = directory or DEFAULT_DIRECTORY
     has_client_certificate = ctx.params["client_cert"] is not None

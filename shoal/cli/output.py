@@ -7,18 +7,20 @@ import re
 import sys
 import time
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from shutil import get_terminal_size  # shutil loads three compression libraries
 
 import click
+lazy import msgspec
+lazy from rich.console import Console, Group, RenderableType
+lazy from rich.live import Live
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from shoal.node.clock import HOUR_S, MINUTE_S
 from shoal.node.process.shell import COMMAND
 from shoal.protocol.escape import escape, escape_json, escape_json_to_ascii
 from shoal.protocol.license.utc_time import DAY_S, SECOND_MS, parse_utc
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-    from rich.text import Text
 
 STATUS_STYLES = {
     "alive": "green",
@@ -76,8 +78,6 @@ def print_text(text: str, hanging: int = HANGING, *, err: bool = False) -> None:
     stream = sys.stderr if err else sys.stdout
     lines = [text]
     if stream.isatty():
-        from shutil import get_terminal_size  # shutil loads three compression libraries
-
         lines = fold(text, get_terminal_size().columns, hanging)
     for line in lines:
         click.echo(line, err=err)
@@ -105,15 +105,11 @@ def fold(text: str, width: int, hanging: int = HANGING) -> list[str]:
 
 def print_json(value: Any) -> None:
     """Print a value as indented JSON."""
-    import msgspec
-
     _print_json_document(msgspec.json.format(msgspec.json.encode(value), indent=2))
 
 
 def print_json_line(value: Any) -> None:
     """Print a value as one line of JSON, and flush it."""
-    import msgspec
-
     _print_json_document(msgspec.json.encode(value))
     sys.stdout.flush()
 
@@ -128,8 +124,6 @@ def _print_json_document(document: bytes) -> None:
 def print_table(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     """Print a table, escaping its cells."""
     if is_terminal():
-        from rich.console import Console
-
         console = Console(highlight=False)
         console.print(build_table(headings, rows, console.width))
     else:
@@ -214,9 +208,6 @@ class LiveTable:
     """A table on a terminal that is redrawn in place."""
 
     def __init__(self) -> None:
-        from rich.console import Console
-        from rich.live import Live
-
         self.console = Console(highlight=False)
         self._live = Live(console=self.console, auto_refresh=False)
         self._live.start()
@@ -225,9 +216,6 @@ class LiveTable:
         self, headings: Sequence[str], rows: Sequence[Sequence[str]], footer: Iterable[str], empty: str = ""
     ) -> None:
         """Replace the table and the lines below it. `empty` is shown in place of a table without rows."""
-        from rich.console import Group
-        from rich.text import Text
-
         body = Text(empty) if empty and not rows else build_table(headings, rows, self.console.width)
         self._live.update(Group(body, *(Text(line, style="dim", overflow="fold") for line in footer)), refresh=True)
 
@@ -240,15 +228,12 @@ class LiveTable:
         self._live.stop()
 
 
-def build_table(headings: Sequence[str], cells: Sequence[Sequence[str]], width: int) -> "RenderableType":
+def build_table(headings: Sequence[str], cells: Sequence[Sequence[str]], width: int) -> RenderableType:
     """Escape, color and lay out a table for a terminal of `width` columns.
 
     Prose and lists wrap, but names, IDs and addresses never do, so that they can be copied. If the columns do not fit
     side by side, each row becomes a block with one "heading  value" line per cell.
     """
-    from rich.table import Table
-    from rich.text import Text
-
     rows = [
         [Text(_as_printed(escape(cell)), _style(name, cell)) for name, cell in zip(headings, row, strict=True)]
         for row in cells
@@ -269,11 +254,8 @@ def build_table(headings: Sequence[str], cells: Sequence[Sequence[str]], width: 
     return table
 
 
-def _build_blocks(headings: Sequence[str], rows: Sequence[Sequence["Text"]]) -> "RenderableType":
+def _build_blocks(headings: Sequence[str], rows: Sequence[Sequence[Text]]) -> RenderableType:
     """Lay out each row as "heading  value" lines, with an empty line between rows."""
-    from rich.console import Group
-    from rich.text import Text
-
     label_width = max(map(len, headings), default=0) + GAP
     lines: list[Text] = []
     for row in rows:

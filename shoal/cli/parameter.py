@@ -1,15 +1,13 @@
 """Parameter types and options that several commands share."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+lazy from click.shell_completion import CompletionItem
 
 from shoal.node.config.text import BLANKS, check_one_address, doubt_tag, read_path, split_tag, unquote
 from shoal.protocol.address import split_host_port
-
-if TYPE_CHECKING:
-    from click.shell_completion import CompletionItem
+lazy from shoal.node.config.parse import parse_duration
 
 NEVER = "never"
 """The value of --expires that disables expiry."""
@@ -58,8 +56,6 @@ class DurationParam(click.ParamType[float]):
     name = "duration"
 
     def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        from shoal.node.config.parse import parse_duration
-
         try:
             return parse_duration(str(value).strip())
         except ValueError as error:
@@ -88,16 +84,12 @@ class PathParam(click.ParamType[Path | None]):
             self.fail("the path must not be empty", param, ctx)
         return None
 
-    def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list["CompletionItem"]:
-        from click.shell_completion import CompletionItem
-
+    def shell_complete(self, ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
         return [CompletionItem(incomplete, type="file")]
 
 
 def read_lifetime_ms(text: str) -> int | None:
     """Parse the duration given to --expires. None means never."""
-    from shoal.node.config.parse import parse_duration
-
     try:
         return None if text.strip().lower() == NEVER else round(parse_duration(text.strip()) * 1000)
     except ValueError as error:

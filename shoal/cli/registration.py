@@ -20,6 +20,7 @@ from shoal.protocol.address import check_host
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.escape import escape
 from shoal.protocol.url_mask import mask_url
+lazy from shoal.node.config.service_file import read_service_file  # the parsers are slow to import
 
 CHECK_INTERVAL = "5s"
 
@@ -58,8 +59,6 @@ def register(session: Session, file: Path | None, **flags: Any) -> None:
     if file is None:
         definitions = [_read_flags(**flags)]
     else:
-        from shoal.node.config.service_file import read_service_file  # the parsers are slow to import
-
         ctx = click.get_current_context()
         if any(ctx.get_parameter_source(one) is ParameterSource.COMMANDLINE for one in flags.keys() - AGENT_OPTIONS):
             raise click.UsageError("pass either --file or NAME with its options, not both")

@@ -10,6 +10,7 @@ lazy import sqlite3
 lazy import ssl
 
 import click
+lazy from click.shell_completion import add_completion_class
 
 from shoal.cli.lazy_group import LIST_WORDS, LazyGroup, Table, long_flags, print_option, split_shared_options
 from shoal.cli.output import escape_unencodable_output, json_option, print_json, print_text
@@ -18,6 +19,9 @@ from shoal.node.process.startup_gc import resume_gc
 from shoal.node.process.stop_signal import EXIT_INTERRUPTED
 from shoal.node.version import VERSION
 from shoal.protocol.error import InvalidRequest
+lazy from shoal.cli.bash_completion import WholeWordComplete
+lazy from shoal.cli.hints import describe_misread_option, describe_unknown_option
+lazy from shoal.node.config.secret_text import find_secrets, hide_secrets, mask_quoted_urls
 
 EXIT_FAILED = 1
 FULL_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -134,8 +138,6 @@ def _hiding_secrets(arguments: Sequence[str]) -> Iterator[None]:
     try:
         yield
     except click.ClickException as error:
-        from shoal.node.config.secret_text import find_secrets, hide_secrets, mask_quoted_urls
-
         message = error.format_message()
         hidden = mask_quoted_urls(message, arguments)
         hidden = hide_secrets(hidden, (secret for argument in arguments for secret in find_secrets(argument)))
@@ -153,14 +155,10 @@ def _suggesting_options(arguments: Sequence[str]) -> Iterator[None]:
     try:
         yield
     except click.NoSuchOption as error:
-        from shoal.cli.hints import describe_unknown_option
-
         if error.ctx is None:
             raise
         raise click.UsageError(describe_unknown_option(error.ctx, error, long_flags(error.ctx)), error.ctx) from None
     except click.BadParameter as error:
-        from shoal.cli.hints import describe_misread_option
-
         if error.ctx is None or error.param is None:
             raise
         if message := describe_misread_option(error.ctx, error.param, arguments, long_flags(error.ctx)):
@@ -253,10 +251,6 @@ def run(arguments: Sequence[str] | None = None) -> NoReturn:
     """Run one command line (default: the process's own) and exit with its code."""
     escape_unencodable_output()
     if "_SHOAL_COMPLETE" in os.environ:
-        from click.shell_completion import add_completion_class
-
-        from shoal.cli.bash_completion import WholeWordComplete
-
         add_completion_class(WholeWordComplete)
     try:
         shoal.main(args=arguments, prog_name="shoal")

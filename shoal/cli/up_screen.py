@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Sequence
 
 import click
+lazy from rich.cells import cell_len
 
 from shoal.cli.output import LiveTable, fold, is_terminal, print_table, print_timed
 from shoal.protocol.escape import escape
@@ -87,8 +88,6 @@ def fit_hints(hints: Sequence[str], width: int, height: int) -> list[str]:
 
 def _fit_line(line: str, width: int) -> list[str]:
     """Wrap a line of a hint. An indented line is a command, and is continued with backslashes."""
-    from rich.cells import cell_len
-
     if not line.startswith(" "):
         return fold(line, width)
     if cell_len(line) <= width:

@@ -1,18 +1,16 @@
 """`shoal agent`: the settings that the node gets, and the exit code."""
 
-import importlib
 import os
 import subprocess
 import sys
 import tomllib
-import types
 from collections.abc import Callable
 from pathlib import Path
 
 import click
 import pytest
 
-from shoal.cli.root import COMMANDS
+from shoal.cli.root import COMMANDS, shoal
 from shoal.node.config.config import Config
 from shoal.node.process import parent_death
 from shoal.node.version import VERSION
@@ -30,10 +28,7 @@ def configs(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
         seen.extend((config, reload()))
         return 3
 
-    importlib.import_module("shoal.agent.failure")  # the command needs it, and cannot import it from the fake
-    fake = types.ModuleType("shoal.agent")
-    fake.run_agent = run_agent  # type: ignore[attr-defined]
-    monkeypatch.setitem(sys.modules, "shoal.agent", fake)
+    monkeypatch.setattr("shoal.cli.agent.run_agent", run_agent)
     monkeypatch.delenv("SHOAL_HTTP_ADDR")
     return seen
 
@@ -149,8 +144,6 @@ def test_process_outlives_its_parent_by_default(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_command_table_matches_the_commands_and_their_help() -> None:
-    from shoal.cli.root import shoal
-
     for name in COMMANDS:
         command = shoal.get_command(click.Context(shoal), name)
         assert command is not None

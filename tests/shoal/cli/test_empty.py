@@ -36,7 +36,7 @@ def test_empty_path_is_never_the_current_directory(run: Run, tmp_path: Path, mon
         plans.append(plan)
         return 0
 
-    monkeypatch.setattr("shoal.up.cluster.run_up", run_up)
+    monkeypatch.setattr("shoal.cli.agent.run_up", run_up)
     monkeypatch.chdir(tmp_path)
     assert run("up", "--base-dir", "").exit_code == 0
     assert plans[0].base_dir is None

@@ -55,7 +55,7 @@ def test_agent_hides_the_variable_from_its_children(tmp_path, monkeypatch):
         seen.append((config.join_token, os.environ.get("SHOAL_JOIN_TOKEN")))
         return 0
 
-    monkeypatch.setattr("shoal.agent.run_agent", run_agent)
+    monkeypatch.setattr("shoal.cli.agent.run_agent", run_agent)
     monkeypatch.setattr("shoal.cli.agent.catch_early_signals", lambda: None)
     monkeypatch.setenv("SHOAL_JOIN_TOKEN", "shoal-join-a")
     assert CliRunner().invoke(shoal, ["agent", "--data-dir", str(tmp_path)]).exit_code == 0
