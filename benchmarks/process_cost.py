@@ -1,5 +1,6 @@
 """Read Linux's process and network counters: CPU, context switches, memory, packets and bound ports."""
 
+import os
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -53,6 +54,13 @@ def read_used(pid: int) -> Used:
 def read_cpu_s(pid: int) -> float:
     """Return a process's CPU seconds, including threads that have ended. Raises OSError if it has exited."""
     return time.clock_gettime(~pid << 3 | 2)  # the clock ID that clock_getcpuclockid(3) returns on Linux
+
+
+def read_cpu_with_children_s(pid: int) -> float:
+    """Like `read_cpu_s`, but add the children that the process has waited for, to the nearest clock tick."""
+    fields = (PROC / str(pid) / "stat").read_text().rpartition(")")[2].split()
+    user_ticks, system_ticks = map(int, fields[13:15])  # cutime and cstime in proc_pid_stat(5)
+    return read_cpu_s(pid) + (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
 
 
 def read_memory_mib(pid: int) -> tuple[float, float]:

@@ -8,13 +8,13 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import replace
+from functools import partial
 from http.client import HTTPConnection
 from itertools import pairwise
 from pathlib import Path
@@ -26,13 +26,14 @@ import click
 from shoal.api.http.server.connection_limit import allowed_connections
 from shoal.api.http.server.head_cache import CACHED_HEAD_SIZE_MAX
 from shoal.benchmarks.arguments import json_option, tiny_option
-from shoal.benchmarks.compare.products.node_process import NodeProcess
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.http_load import best_client
+from shoal.benchmarks.launched_agent import POLL_S, READY_POLL_S, TIMEOUT_S, LaunchedAgent, Program
 from shoal.benchmarks.micro.material import make_author
 from shoal.benchmarks.micro.peer import PlayedMember, bound_socket
-from shoal.benchmarks.process_cost import read_bound_ports, read_cpu_s, read_memory_mib
-from shoal.benchmarks.release import SHOAL, previous_release, trees_with_release
+from shoal.benchmarks.process_cost import read_bound_ports, read_cpu_s, read_cpu_with_children_s, read_memory_mib
+from shoal.benchmarks.production_host import running_host
+from shoal.benchmarks.release import previous_release, trees_with_release
 from shoal.client.error import ClientError
 from shoal.client.http import Client
 from shoal.node.storage.key_file import read_key_file, write_key_file
@@ -40,8 +41,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId, parse_ulid
 from shoal.simulations.machine import this_machine
 from shoal.simulations.processes.agent_process import ExpectationFailed, wait_until
-from shoal.simulations.processes.child import child_environ, signals_interrupt
-from shoal.simulations.processes.port_block import free_port
+from shoal.simulations.processes.child import signals_interrupt
 
 ROWS = (
     ("agent", "CPU time until an agent has served its first reads", "s"),
@@ -50,6 +50,9 @@ ROWS = (
     ("ack", "Longest gap between acks in the next second", "ms"),
     ("members", "`shoal members`, from exec to exit", "s"),
     ("memory", "Memory (RSS) after serving the dashboard, `/metrics` and Consul's API", "MiB"),
+    ("join", "Production host: CPU time until it has joined with a token and serves HTTPS", "s"),
+    ("host", "Production host: memory (RSS) after ordinary use", "MiB"),
+    ("relaunch", "Production host: CPU time until it serves HTTPS after a restart", "s"),
     ("ready", "Six agents restart on one core: from listening to ready", "s"),
     ("return", "Six agents restart on one core: from exec to ready", "s"),
     ("rate", "Repeated reads", "/s"),
@@ -59,10 +62,19 @@ ROWS = (
     ("wake", "Waking 1,000 blocking queries, until the last response", "s"),
     ("failed", "Failed probes in all rounds", ""),
 )
-TARGETS = {"agent": 1.15, "gossip": 1.25, "memory": 1.05, "ready": 1.5, "repeated": 1.15, "uncached": 1.15, "idle": 1.5}
+TARGETS = {
+    "agent": 1.15,
+    "gossip": 1.25,
+    "memory": 1.05,
+    "host": 1.05,
+    "relaunch": 1.15,
+    "ready": 1.5,
+    "repeated": 1.15,
+    "uncached": 1.15,
+    "idle": 1.5,
+}
 """The upper bounds, as ratios to the release. They allow for each row's noise, so only a regression exceeds them."""
-PACKAGES = ("shoal", "api", "node", "protocol")
-"""The directories of a tree that an agent imports."""
+KEY_FILE_NAME = "cluster.key"
 OTHER_READS = ("/ui/", "/metrics", "/v1/health/service/web")
 RESTARTING_COUNT = 6
 IDLE_S = 4.0
@@ -70,70 +82,22 @@ IDLE_S = 4.0
 LOAD_S = 1.0
 """Many short turns give a steadier ratio than a few long ones."""
 QUERY_COUNT = 1_000
-TIMEOUT_S = 60.0
-POLL_S = 0.005
-READY_POLL_S = 0.02
-"""Each poll costs the agents some of the one core that they share."""
 
 Readings = dict[str, float]
-
-
-class _Agent:
-    """An agent of one source tree, which keeps its ports and its data directory across restarts."""
-
-    process: NodeProcess
-
-    def __init__(self, tree: Path, key_file: Path, name: str, seed: Address | None) -> None:
-        self.key_file = key_file
-        self.data_dir = key_file.parent / name
-        self.environ = {"PYTHONPATH": str(tree)}
-        self.gossip, self.http, self.consul = (Address("127.0.0.1", free_port()) for _ in range(3))
-        self.client = Client(f"http://{self.http}", timeout=TIMEOUT_S)
-        self.consul_client = Client(f"http://{self.consul}", timeout=TIMEOUT_S)
-        self._name = name
-        self._seed = seed
-
-    def start(self) -> None:
-        flags = {
-            "name": self._name,
-            "data-dir": self.data_dir,
-            "key-file": self.key_file,
-            "bind": self.gossip,
-            "http": self.http,
-            "consul-http": self.consul,
-            "join": self._seed,
-        }
-        arguments = [f"--{flag}={value}" for flag, value in flags.items() if value is not None]
-        self.process = NodeProcess(self._name, [*SHOAL, "agent", *arguments], self.environ)
-
-    def close(self) -> None:
-        self.process.close()
-
-    def wait_for(self, condition: Callable[[], object], poll_s: float = POLL_S) -> float:
-        """Poll until `condition` is true and raises no `ClientError`. Return the seconds since the agent's exec."""
-        while True:
-            try:
-                if condition():
-                    return time.monotonic() - self.process.started_at
-            except ClientError:
-                pass
-            if self.process.has_ended() or time.monotonic() > self.process.started_at + TIMEOUT_S:
-                self.process.read_lines()
-                raise click.ClickException(f"{self._name} did not start: {' '.join(self.process.last_lines)}")
-            time.sleep(poll_s)
-
-    def wait_until_ready(self) -> float:
-        return self.wait_for(lambda: self.client.call("GET", "/readyz"), READY_POLL_S)
+Round = Callable[[], Readings]
+Part = Callable[[Program], AbstractContextManager[Round]]
+"""Starts what all rounds of one program share, and provides the function that runs one round."""
 
 
 @contextmanager
-def _running_cluster(tree: Path, size: int) -> Iterator[list[_Agent]]:
+def _running_cluster(program: Program, size: int) -> Iterator[list[LaunchedAgent]]:
     """Start agents that join through the first, and wait until all are ready."""
     with TemporaryDirectory(prefix="shoal-") as directory, ExitStack() as stack:
-        write_key_file(key_file := Path(directory, "cluster.key"))
-        agents: list[_Agent] = []
+        write_key_file(key_file := Path(directory, KEY_FILE_NAME))
+        agents: list[LaunchedAgent] = []
         for number in range(1, size + 1):
-            agent = _Agent(tree, key_file, f"n{number}", agents[0].gossip if agents else None)
+            join = [f"--join={agents[0].gossip}"] if agents else []
+            agent = LaunchedAgent(program, Path(directory), f"n{number}", f"--key-file={key_file}", *join)
             agent.start()
             agents.append(stack.enter_context(closing(agent)))
             if number == 1:
@@ -143,7 +107,39 @@ def _running_cluster(tree: Path, size: int) -> Iterator[list[_Agent]]:
         yield agents
 
 
-def _measure_launch(agents: list[_Agent]) -> Readings:
+def _in_cluster(measure: Callable[[list[LaunchedAgent]], Readings], size: int) -> Part:
+    """Return a part whose rounds all use the same cluster."""
+
+    @contextmanager
+    def part(program: Program) -> Iterator[Round]:
+        with _running_cluster(program, size) as agents:
+            yield partial(measure, agents)
+
+    return part
+
+
+@contextmanager
+def _production(program: Program) -> Iterator[Round]:
+    """Each round has its own cluster, because a host joins only once."""
+    yield partial(_measure_production, program)
+
+
+def _measure_production(program: Program) -> Readings:
+    """Let a host join with a token, use it, and restart it."""
+    with running_host(program) as host:
+        readings = {"join": read_cpu_with_children_s(host.process.pid)}
+        host.use()
+        readings["host"] = read_memory_mib(host.process.pid)[0]
+
+        host.process.terminate()
+        host.process.wait(TIMEOUT_S)
+        host.close()
+        host.start()
+        host.wait_until_serving()
+        return readings | {"relaunch": read_cpu_with_children_s(host.process.pid)}
+
+
+def _measure_launch(agents: list[LaunchedAgent]) -> Readings:
     """Restart a lone agent twice: once to read from it, and once to ping it."""
     [agent] = agents
     # Otherwise the agent would remember the member that pinged it in the previous round, and wait for it to return.
@@ -161,16 +157,15 @@ def _measure_launch(agents: list[_Agent]) -> Readings:
         agent.consul_client.call("GET", path)
     readings["memory"] = read_memory_mib(agent.process.pid)[0]
 
-    members = [*SHOAL, "members", "--http", str(agent.http), "--data-dir", str(agent.data_dir)]
     began = time.monotonic()
-    subprocess.run(members, env=child_environ() | agent.environ, stdout=subprocess.PIPE, check=True, timeout=TIMEOUT_S)
+    agent.program.run("members", "--http", str(agent.http), "--data-dir", str(agent.data_dir))
     readings["members"] = time.monotonic() - began
     return readings | _measure_acks(agent)
 
 
-def _measure_acks(agent: _Agent) -> Readings:
+def _measure_acks(agent: LaunchedAgent) -> Readings:
     """Restart an agent, and ping it until it acks and for one more second."""
-    identity, keyring = agent.client.identity(), read_key_file(agent.key_file)
+    identity, keyring = agent.client.identity(), read_key_file(agent.directory / KEY_FILE_NAME)
     connection, address = bound_socket()
     author, member_id = replace(make_author(keyring, 0), address=address), MemberId(parse_ulid(identity["peer_id"]))
     target = replace(author.record(), id=member_id, public_key=identity["public_key"], address=agent.gossip)
@@ -192,7 +187,7 @@ def _measure_acks(agent: _Agent) -> Readings:
     return readings | {"ack": 1e3 * max(later - earlier for earlier, later in pairwise(acked_at))}
 
 
-def _measure_readiness(agents: list[_Agent]) -> Readings:
+def _measure_readiness(agents: list[LaunchedAgent]) -> Readings:
     """Restart all agents but the seed at once, on one core. The times are means over those agents."""
     restarting = agents[1:]
     for agent in restarting:
@@ -215,13 +210,13 @@ def _measure_readiness(agents: list[_Agent]) -> Readings:
     }
 
 
-def _time_listening_and_ready(agent: _Agent) -> tuple[float, float]:
+def _time_listening_and_ready(agent: LaunchedAgent) -> tuple[float, float]:
     """Return the seconds from exec until the gossip port is bound, and until `/readyz` succeeds."""
     listening_s = agent.wait_for(lambda: agent.gossip.port in read_bound_ports(os.getpid()), READY_POLL_S)
     return listening_s, agent.wait_until_ready()
 
 
-def _measure_reads(agents: list[_Agent]) -> Readings:
+def _measure_reads(agents: list[LaunchedAgent]) -> Readings:
     agent = agents[-1]
     readings = {}
     for key, query in (("uncached", f"?pad={'x' * CACHED_HEAD_SIZE_MAX}"), ("repeated", "")):
@@ -231,7 +226,7 @@ def _measure_reads(agents: list[_Agent]) -> Readings:
     return readings | {"rate": load.rate}
 
 
-def _measure_waiting(agents: list[_Agent]) -> Readings:
+def _measure_waiting(agents: list[LaunchedAgent]) -> Readings:
     def count_failed_probes() -> float:
         return sum(_metric(one.client, "shoal_probe_failures_total") for one in agents)
 
@@ -245,21 +240,24 @@ def _measure_waiting(agents: list[_Agent]) -> Readings:
     return {"idle": idle, "wake": wake_s, "failed": count_failed_probes() - failed_before}
 
 
-PARTS: dict[str, tuple[Callable[[list[_Agent]], Readings], int, int]] = {
-    "launch": (_measure_launch, 1, 5),
-    "ready": (_measure_readiness, 1 + RESTARTING_COUNT, 3),
-    "reads": (_measure_reads, 2, 7),
-    "waiting": (_measure_waiting, 2, 2),
+PARTS: dict[str, tuple[Part, int]] = {
+    "launch": (_in_cluster(_measure_launch, 1), 5),
+    "production": (_production, 3),
+    "ready": (_in_cluster(_measure_readiness, 1 + RESTARTING_COUNT), 3),
+    "reads": (_in_cluster(_measure_reads, 2), 7),
+    "waiting": (_in_cluster(_measure_waiting, 2), 2),
 }
-"""The function that runs one round, the size of its cluster, and the default number of rounds."""
+"""Each part, and its default number of rounds."""
 
 
 @click.command("startup")
 @click.option("--only", type=click.Choice(list(PARTS)), multiple=True, help="Run only this part. Repeatable.")
 @click.option("--rounds", type=click.IntRange(1), metavar="N", help="Rounds of each part (default: 2 to 7).")
+@click.option("--executable", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
+              help="Measure this installed `shoal`, such as /usr/bin/shoal, instead of this tree.")  # fmt: skip
 @tiny_option
 @json_option
-def command(only: tuple[str, ...], rounds: int | None, is_tiny: bool, as_json: bool) -> int:
+def command(only: tuple[str, ...], rounds: int | None, executable: str | None, is_tiny: bool, as_json: bool) -> int:
     """Measure startup times, and an agent's CPU and memory use while it serves HTTP.
 
     All are compared with the previous release if it is in the git history.
@@ -269,10 +267,11 @@ def command(only: tuple[str, ...], rounds: int | None, is_tiny: bool, as_json: b
     try:
         with signals_interrupt(), TemporaryDirectory(prefix="shoal-") as directory:
             trees = trees_with_release(previous_release(), Path(directory))
-            for tree in trees.values():
-                _compile(tree)
+            programs = {name: Program.from_tree(tree) for name, tree in trees.items()}
+            if executable is not None:
+                programs["shoal"] = Program((str(Path(executable).absolute()),), {})
             for part in dict.fromkeys(only or PARTS):
-                for name, readings in _run_part(part, trees, 1 if is_tiny else rounds):
+                for name, readings in _run_part(part, programs, 1 if is_tiny else rounds):
                     for key, value in readings.items():
                         samples[key][name].append(value)
     except (OSError, ClientError, ExpectationFailed, subprocess.SubprocessError) as error:
@@ -285,20 +284,14 @@ def command(only: tuple[str, ...], rounds: int | None, is_tiny: bool, as_json: b
     return 0
 
 
-def _compile(tree: Path) -> None:
-    """Write the bytecode, which an import does not do under PYTHONDONTWRITEBYTECODE."""
-    compileall = [sys.executable, "-m", "compileall", "-q", *PACKAGES]
-    subprocess.run(compileall, cwd=tree, stdout=subprocess.PIPE, check=True, timeout=TIMEOUT_S)
-
-
-def _run_part(part: str, trees: Mapping[str, Path], rounds: int | None) -> Iterator[tuple[str, Readings]]:
-    """Yield a tree's name and its readings for each turn."""
-    measure, size, default_rounds = PARTS[part]
+def _run_part(part: str, programs: Mapping[str, Program], rounds: int | None) -> Iterator[tuple[str, Readings]]:
+    """Yield a program's name and its readings for each turn."""
+    prepare, default_rounds = PARTS[part]
     with ExitStack() as stack:
-        turns = [(name, stack.enter_context(_running_cluster(tree, size))) for name, tree in trees.items()]
+        turns = [(name, stack.enter_context(prepare(program))) for name, program in programs.items()]
         for _ in range(rounds or default_rounds):
-            for name, agents in turns:
-                yield name, measure(agents)
+            for name, measure in turns:
+                yield name, measure()
             turns.reverse()  # so that neither tree always goes first
 
 

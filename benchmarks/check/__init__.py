@@ -8,9 +8,10 @@
     python -m benchmarks check --comparison later.json             compare memory, idle CPU and detection with it
 
 By default, the check compares only counts, which other load on the machine does not affect: the instructions of each
-kernel (function calls without valgrind), and the function calls and modules of `shoal up`. Only `--by cpu` and
-`--comparison` compare figures that are derived from times.
+kernel (function calls without valgrind), the function calls and modules of `shoal up`, and the memory blocks and
+modules of a production host. Only `--by cpu` and `--comparison` compare figures that are derived from times.
 
-Reading order: `measurement` (kernels), `start` (`shoal up`), `call_counter` (used by both), `clusters` (ratios to other
-products), `baseline` (the file), `verdict` (the comparison), `command`.
+Reading order: `measurement` (kernels), `start` (`shoal up`), `call_counter` (used by both), `memory` and
+`memory_counter` (a production host), `clusters` (ratios to other products), `baseline` (the file), `verdict` (the
+comparison), `command`.
 """

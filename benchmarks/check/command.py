@@ -10,13 +10,16 @@ import click
 from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.check.baseline import DEFAULT_FILE, BadBaseline, Baseline, read_baseline, write_baseline
 from shoal.benchmarks.check.clusters import FILES, read_clusters
-from shoal.benchmarks.check.measurement import KERNEL_UNITS, Unit, choose_kernels, measure_ratios
+from shoal.benchmarks.check.measurement import KERNEL_UNITS, Ratios, Unit, choose_kernels, measure_ratios
+from shoal.benchmarks.check.memory import measure_memory
 from shoal.benchmarks.check.start import measure_start
-from shoal.benchmarks.check.verdict import LOSS_MAX, START_LOSS_MAX, RatioRow, compare, format_rows
+from shoal.benchmarks.check.verdict import LOSS_MAX, MEMORY_LOSS_MAX, START_LOSS_MAX, RatioRow, compare, format_rows
 from shoal.benchmarks.micro.instruction import CountFailed, is_countable
 from shoal.simulations.machine import this_machine
 
 GOOD, LOST, UNUSABLE = 0, 1, 2
+AGENT_LIMITS = {Unit.START: ("startup", START_LOSS_MAX), Unit.MEMORY: ("memory", MEMORY_LOSS_MAX)}
+"""The units that count a whole agent instead of kernels, each with its subject and its limit."""
 
 
 @click.command("check")
@@ -25,10 +28,11 @@ GOOD, LOST, UNUSABLE = 0, 1, 2
               help="Instead of measuring, check this output of `compare --json` or `scale --json` against the "
                    "one that was saved with --write. Without a saved one, only show its ratios.")  # fmt: skip
 @click.option("--baseline", "file", type=click.Path(path_type=Path), metavar="FILE", help="Use this baseline file.")
-@click.option("--by", type=click.Choice([unit.value for unit in KERNEL_UNITS]), metavar="UNIT",
-              help="Measure only the components, by instructions, calls or cpu. By default, counts instructions "
-                   "if valgrind is available and function calls otherwise, and also counts the calls and modules "
-                   "of `shoal up`. Only cpu is affected by other load on the machine.")  # fmt: skip
+@click.option("--by", type=click.Choice([unit.value for unit in (*KERNEL_UNITS, *AGENT_LIMITS)]), metavar="UNIT",
+              help="Measure only the components (by instructions, calls or cpu), only `shoal up` (start_counts), "
+                   "or only a production host (memory_counts). With --write, the rest of the baseline is kept. By "
+                   "default, measures all three, and the components by instructions if valgrind is available and by "
+                   "calls otherwise. Only cpu is affected by other load on the machine.")  # fmt: skip
 @tiny_option
 @json_option
 def command(
@@ -37,8 +41,8 @@ def command(
     """Check the cost of each component against benchmarks/baseline.json.
 
     By default, costs are counts rather than times, so other load on the machine does not affect the result. Exit codes:
-    0 no regression, 1 a cost has grown by 25% or more (10% for startup), 2 the baseline is unusable or a measurement
-    failed.
+    0 no regression, 1 a cost has grown by 25% or more (10% for startup, 5% for memory), 2 the baseline is unusable or
+    a measurement failed.
     """
     unit = Unit(by) if by else None
     try:
@@ -54,15 +58,23 @@ def command(
     return UNUSABLE
 
 
+def _measure(unit: Unit, *, is_tiny: bool) -> Ratios:
+    if unit is Unit.START:
+        return measure_start()
+    if unit is Unit.MEMORY:
+        return measure_memory()
+    return measure_ratios(unit, choose_kernels(tiny=is_tiny), tiny=is_tiny)
+
+
 def _write(file: Path, by: Unit | None, *, is_tiny: bool) -> int:
-    """Measure and save a baseline in the requested unit, or by default in every available unit."""
+    """Measure and save a new baseline in every available unit, or replace one unit of the existing baseline."""
     units = [by] if by else [unit for unit in KERNEL_UNITS if unit is not Unit.INSTRUCTIONS or is_countable()]
-    kernels = choose_kernels(tiny=is_tiny)
-    ratios = {unit: measure_ratios(unit, kernels, tiny=is_tiny) for unit in units}
     if by is None and not is_tiny:
-        ratios[Unit.START] = measure_start()
-    write_baseline(file, Baseline(this_machine().as_json(), ratios))
-    print(f"Saved {len(kernels)} kernels by {' and by '.join(unit.value for unit in units)} to {file}.")
+        units += AGENT_LIMITS
+    kept = read_baseline(file) if by and file.exists() else Baseline(this_machine().as_json(), {})
+    measured = {unit: _measure(unit, is_tiny=is_tiny) for unit in units}
+    write_baseline(file, Baseline(kept.machine, {**kept.ratios, **measured}))
+    print(f"Saved the costs by {' and by '.join(unit.value for unit in units)} to {file}.")
     return GOOD
 
 
@@ -90,13 +102,13 @@ def _compare(file: Path, by: Unit | None, *, is_tiny: bool, as_json: bool) -> in
     unit = by or _best_unit(baseline)
     if unit not in baseline.ratios:
         raise BadBaseline(f"The baseline {file} has no ratios of {unit.value}.")
-    before = baseline.ratios[unit]
-    kernels = choose_kernels(tiny=is_tiny)
-    rows = compare(before, measure_ratios(unit, kernels, tiny=is_tiny))
+    units = [unit] if by or is_tiny else [unit, *AGENT_LIMITS]
+    rows: list[RatioRow] = []
+    for one in units:
+        loss_max = AGENT_LIMITS[one][1] if one in AGENT_LIMITS else LOSS_MAX
+        rows += compare(baseline.ratios.get(one, {}), _measure(one, is_tiny=is_tiny), loss_max)
     if is_tiny:
         rows = [row for row in rows if row.now is not None]
-    elif by is None:
-        rows += compare(baseline.ratios.get(Unit.START, {}), measure_start(), START_LOSS_MAX)
     if all(row.change is None for row in rows):
         raise BadBaseline(f"The baseline {file} contains none of the current kernels.")
     return _show(baseline, this_machine().as_json(), unit, rows, as_json=as_json)
@@ -127,8 +139,10 @@ def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: 
         print("Shoal's figures divided by the theoretical value for each cluster size.")
     elif unit is Unit.CALLS:
         print("Cost by function calls.")
+    elif unit in AGENT_LIMITS:
+        print("The figures are plain counts.")
     else:
-        print(f"Cost by {unit.value}, relative to the reference kernel. Any startup figures are plain counts.")
+        print(f"Cost by {unit.value}, relative to the reference kernel. Startup and memory figures are plain counts.")
     if not baseline.ratios:
         print(f"\n{format_rows(rows)}\n")
         print("Nothing was compared, because no earlier run is saved; run with --write to make this one the baseline.")
@@ -138,11 +152,12 @@ def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: 
         print(f"The baseline was measured on {baseline.python}: the interpreter may explain some changes.")
     print(f"\n{format_rows(rows)}\n")
     losses = [row.label for row in rows if row.is_loss]
-    has_start = any(row.loss_max == START_LOSS_MAX for row in rows)
-    start_limit = f" ({START_LOSS_MAX:.0%} for startup)" if has_start else ""
+    limits = {row.loss_max for row in rows}
+    stricter = ", ".join(f"{limit:.0%} for {subject}" for subject, limit in AGENT_LIMITS.values() if limit in limits)
+    exceptions = f" ({stricter})" if stricter else ""
     if losses:
-        print(f"{len(losses)} of {len(rows)} are at least {LOSS_MAX:.0%} larger{start_limit}: {'; '.join(losses)}.")
+        print(f"{len(losses)} of {len(rows)} are at least {LOSS_MAX:.0%} larger{exceptions}: {'; '.join(losses)}.")
     else:
-        print(f"No cost has grown by {LOSS_MAX:.0%} or more{start_limit}.")
+        print(f"No cost has grown by {LOSS_MAX:.0%} or more{exceptions}.")
     if any(row.change is None for row in rows):
         print("Some entries are new or gone; run with --write to update the baseline.")

@@ -39,6 +39,8 @@ class Unit(Enum):
     """Clusters of several sizes relative to theory, from `python -m benchmarks scale`."""
     START = "start_counts"
     """Function calls and loaded modules of `shoal up`. The key `start` of older baselines has times, and is ignored."""
+    MEMORY = "memory_counts"
+    """Allocated blocks and loaded modules of a host from the production guide."""
 
 
 KERNEL_UNITS = (Unit.INSTRUCTIONS, Unit.CALLS, Unit.CPU)

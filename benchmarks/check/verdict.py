@@ -9,6 +9,8 @@ LOSS_MAX = 0.25
 """An increase of at least this fraction over the baseline is a regression."""
 START_LOSS_MAX = 0.10
 """The limit for startup counts. Startup imports so much that even a library as large as NumPy adds only 15%."""
+MEMORY_LOSS_MAX = 0.05
+"""The limit for memory counts. Loading `cryptography`, which costs 11 MiB, adds about 10% to the modules."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,9 @@ from shoal.benchmarks.check import command, measurement
 from shoal.benchmarks.check.baseline import DEFAULT_FILE, BadBaseline, Baseline, read_baseline, write_baseline
 from shoal.benchmarks.check.clusters import FILES
 from shoal.benchmarks.check.measurement import KERNEL_UNITS, TINY_LABELS, Unit
+from shoal.benchmarks.check.memory import LABELS, measure_memory
 from shoal.benchmarks.check.start import measure_start
-from shoal.benchmarks.check.verdict import compare, format_rows
+from shoal.benchmarks.check.verdict import MEMORY_LOSS_MAX, compare, format_rows
 from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.summary import ComparisonSummary
 from shoal.benchmarks.figure import figure
@@ -133,19 +134,25 @@ def test_check_detects_a_regression_against_an_edited_baseline(
 
 
 @pytest.mark.slow
-def test_check_detects_a_startup_regression(
+def test_check_detects_a_regression_of_a_whole_agent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An increase of 11% in the startup counts fails the check even if no kernel has changed."""
+    """An increase of 11% in the startup counts, or of 6% in memory, fails even if no kernel has changed."""
     monkeypatch.setattr(command, "measure_ratios", lambda unit, kernels, *, tiny: {"codec": 1.0})
     monkeypatch.setattr(command, "measure_start", lambda: {"calls": 2.0, "modules": 3.0})
+    monkeypatch.setattr(command, "measure_memory", lambda: {"blocks": 4.0})
     file = tmp_path / "baseline.json"
     assert main(["check", "--write", "--baseline", str(file)]) == 0
     assert main(["check", "--baseline", str(file)]) == 0
     _doctor(file, Unit.START, 0.9)
     capsys.readouterr()
     assert main(["check", "--baseline", str(file)]) == 1
-    assert "2 of 3 are at least 25% larger (10% for startup): calls; modules." in capsys.readouterr().out
+    assert "2 of 4 are at least 25% larger (10% for startup, 5% for memory): calls; modules." in capsys.readouterr().out
+
+    _doctor(file, Unit.MEMORY, 0.94)
+    assert main(["check", "--write", "--by", "start_counts", "--baseline", str(file)]) == 0
+    assert main(["check", "--baseline", str(file)]) == 1
+    assert "1 of 4 are at least 25% larger (10% for startup, 5% for memory): blocks." in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("has_valgrind", [True, False])
@@ -157,6 +164,7 @@ def test_default_check_ignores_stored_times(
     monkeypatch.setattr(command, "is_countable", lambda: has_valgrind)
     monkeypatch.setattr(command, "measure_ratios", lambda unit, kernels, *, tiny: {"codec": 1000.0})
     monkeypatch.setattr(command, "measure_start", lambda: startup)
+    monkeypatch.setattr(command, "measure_memory", dict)
     counts = {"instructions": {"codec": 1000.0}, "calls": {"codec": 1000.0}}
     times = {"cpu": {"codec": 1.0}, "start": dict.fromkeys(startup, 1.0)}
     file = tmp_path / "baseline.json"
@@ -198,6 +206,17 @@ def test_startup_counts_detect_a_heavy_import(tmp_path: Path, monkeypatch: pytes
     with (package / "agent" / "run.py").open("a") as source:
         source.write("import shoal.heavy\n")
     assert any(row.is_loss for row in compare(before, measure_start()))
+
+
+@pytest.mark.end_to_end
+@pytest.mark.long
+def test_memory_counts_detect_a_needless_import(tmp_path: Path) -> None:
+    """A production host runs from this tree, and from a copy in which the agent imports another library."""
+    before = measure_memory()
+    shutil.copytree(ROOT / "shoal", tmp_path / "shoal", ignore=shutil.ignore_patterns("benchmarks", "simulations"))
+    with (tmp_path / "shoal" / "agent" / "run.py").open("a") as source:
+        source.write("import pytest\n")
+    assert any(row.is_loss for row in compare(before, measure_memory(tmp_path), MEMORY_LOSS_MAX))
 
 
 @pytest.mark.end_to_end
@@ -323,6 +342,7 @@ def test_the_baseline_of_the_repository_holds_every_kernel() -> None:
     baseline = read_baseline(DEFAULT_FILE)
     for unit in KERNEL_UNITS:
         assert set(baseline.ratios[unit]) == {kernel.label for kernel in KERNELS if kernel is not REFERENCE}
+    assert set(baseline.ratios[Unit.MEMORY]) == set(LABELS)
 
 
 def test_kernel_labels_are_unique() -> None:
