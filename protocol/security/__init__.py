@@ -4,7 +4,7 @@ Read in this order:
 
     aead        the cipher that everything else uses
     identity    a node's Ed25519 key and id, and the signing of statements
-    verifier    signature checks, with a cache
+    verifier    signature checks, with a cache; receipts extends that across a restart
     key_source  this package's interface to the cluster keys
     session     the datagram keys and replay window for one peer
     datagram    the datagram format; opened has the results of decrypting one

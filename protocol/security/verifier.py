@@ -9,6 +9,7 @@ from nacl.exceptions import CryptoError
 from shoal.protocol.bounded import put_bounded
 from shoal.protocol.error import BadSignature, MalformedMessage
 from shoal.protocol.security.identity import commits, derive_member_id, exchange_key
+from shoal.protocol.security.receipts import Receipts
 from shoal.protocol.ulid import ClusterId, MemberId, format_ulid
 from shoal.protocol.wire.key_change import KeyChange
 from shoal.protocol.wire.segment import Segment, decode_segment
@@ -78,6 +79,8 @@ class Verifier:
         self._unix_ms = unix_ms
         self._operator_key = operator_key
         self.check = check
+        self.receipts: Receipts | None = None
+        """Tells which signatures an earlier run of this node has accepted. Those are not checked again."""
         self.operator_id = None if operator_key is None else derive_member_id(operator_key, 0)
         """The id under which the operator's key signs, if there is one."""
         self._remembered_max = remembered_max
@@ -88,7 +91,7 @@ class Verifier:
         """Keys of unknown members, from their own records. A frame is verified before any of it is merged, and a
         newcomer's first frame contains accusations along with their authors' records."""
         self.verified_count = 0
-        """Signatures verified successfully."""
+        """Signatures verified successfully, or accepted with a receipt."""
         self.recalled_count = 0
         """Cache hits."""
         self.unknown_count = 0
@@ -135,7 +138,8 @@ class Verifier:
             )
         if key is None:
             return None
-        if not self.check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
+        has_receipt = self.receipts is not None and self.receipts.covers(raw, key)
+        if not (has_receipt or self._is_signed_with(raw, key)):
             if author in self._disputed or (held is None and not isinstance(statement, Record)):
                 return None
             raise BadSignature(f"{format_ulid(author)} did not sign this statement")
@@ -161,7 +165,7 @@ class Verifier:
         key = self._lookup_key(segment.sender)
         if key is None:
             return None
-        if not self.check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), key):
+        if not self._is_signed_with(raw, key):
             if segment.sender in self._disputed:
                 return None
             raise BadSignature(f"{format_ulid(segment.sender)} did not sign this segment")
@@ -171,6 +175,9 @@ class Verifier:
     def remember(self, statement: Statement) -> None:
         """Cache a statement without verifying it. Use this for statements that this node signed or stored."""
         put_bounded(self._remembered, statement.raw, statement, self._remembered_max, refresh=True)
+
+    def _is_signed_with(self, raw: bytes, public_key: bytes) -> bool:
+        return self.check(raw[:SIGNATURE_SIZE], statement_text(self._cluster_id, raw[SIGNATURE_SIZE:]), public_key)
 
     def _issuer_key(self, statement: Revocation | KeyChange) -> bytes | None:
         """Return the issuer key embedded in a statement, or None if the statement must be ignored."""
