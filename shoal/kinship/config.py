@@ -23,7 +23,7 @@ from shoal.protocol.swim.settings import Settings
 from shoal.protocol.ulid import ULID_SIZE, ClusterId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KEY_COUNT_MAX, derive_key_id
 
-UNSET: Any = object()
+UNSET: Any = sentinel("UNSET")
 """The default of a setting that depends on the preset."""
 PRESETS: Mapping[str, Mapping[str, Any]] = {
     "lan": {

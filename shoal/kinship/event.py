@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from types import MappingProxyType
 
 from shoal.embedding.change import Delivery, Lost, MemberChange
 from shoal.embedding.member import Member as ShoalMember
@@ -36,7 +35,7 @@ class Member:
     addr: str = field(hash=False)
     state: State = field(hash=False)
     incarnation: int = field(hash=False)
-    meta: Mapping[str, str] = field(hash=False, default_factory=lambda: MappingProxyType({}))
+    meta: Mapping[str, str] = field(hash=False, default=frozendict())
     epoch: int = field(hash=False, default=0)
     """Identifies one process of the node. It increases with each restart."""
 

@@ -1,7 +1,6 @@
 """kinship's metadata, stored as a member's tags."""
 
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from shoal.node.cluster.tags import RESERVED_TAGS
 
@@ -17,7 +16,7 @@ def to_tags(meta: Mapping[str, str]) -> dict[str, str]:
 
 def from_tags(tags: Mapping[str, str]) -> Mapping[str, str]:
     """Return the metadata in a member's tags, read-only."""
-    return MappingProxyType({KEY_BY_TAG.get(tag, tag): value for tag, value in tags.items()})
+    return frozendict({KEY_BY_TAG.get(tag, tag): value for tag, value in tags.items()})
 
 
 def read_meta(meta: object) -> dict[str, str]:

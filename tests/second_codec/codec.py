@@ -4,7 +4,6 @@ import ipaddress
 import re
 from collections.abc import Callable, Mapping
 from hashlib import blake2b
-from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -47,7 +46,7 @@ class Fields(NamedTuple):
     """An array of named fields. Trailing fields that have a default may be missing."""
 
     fields: dict[str, Schema]
-    defaults: Mapping[str, Any] = MappingProxyType({})
+    defaults: Mapping[str, Any] = frozendict()
     grows: bool = True  # later versions may add fields
     bare: bool = False  # an array of one is written as its item
     hints: tuple[str, ...] = ()  # fields for which an invalid value counts as absent

@@ -8,7 +8,7 @@ import trio.testing
 
 from shoal.api.serf.session import Shared, serve_session
 
-NO_BODY = object()
+NO_BODY = sentinel("NO_BODY")
 
 
 class Client:
