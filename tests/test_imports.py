@@ -48,7 +48,7 @@ def _creates_randomness(node):
 
 
 def _imported(nodes, modules):
-    """Yield the modules that `nodes` import, including imports inside functions and for type checking."""
+    """Yield the modules that `nodes` import, including lazy imports and those inside functions."""
     for node in nodes:
         if isinstance(node, ast.ImportFrom) and node.module and not node.level:
             for name in node.names:
@@ -91,6 +91,13 @@ def _loaded(log):
     """Return the packages and modules in the output of `-X importtime`."""
     names = set(re.findall(r"^import time:.*\| +(\S+)$", log, re.MULTILINE))
     return names | {name.rpartition(".")[0] for name in names}
+
+
+@pytest.mark.slow
+def test_importing_the_package_loads_none_of_its_modules():
+    program = "import sys, shoal.client; dir(shoal); print(*sorted(m for m in sys.modules if m[:5] == 'shoal'))"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, cwd=ROOT)
+    assert done.stdout.split() == ["shoal", "shoal.client"]
 
 
 def _status(address, path):

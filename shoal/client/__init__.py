@@ -8,70 +8,67 @@ Reading order: `http` (`Client`, with a typed method for each route), `typed` (v
 `arguments`, `tolerant` (responses of other versions).
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from shoal.api.native.answers import (
-        CheckEventAnswer,
-        DebugAnswer,
-        DeregistrationAnswer,
-        EventAnswer,
-        EventsLostAnswer,
-        EvictionAnswer,
-        ExplanationAnswer,
-        FindingAnswer,
-        FiredAnswer,
-        GapAnswer,
-        HealthAnswer,
-        HistoryAnswer,
-        IdentityAnswer,
-        InMaintenanceAnswer,
-        InstanceAnswer,
-        InstancesAnswer,
-        JournalAnswer,
-        JournalEntryAnswer,
-        KeyAnswer,
-        KeysAnswer,
-        LeaveAnswer,
-        LogAnswer,
-        MaintenanceAnswer,
-        MemberAnswer,
-        MembersAnswer,
-        MessageAnswer,
-        NewTokenAnswer,
-        NodeAnswer,
-        NodeHealthAnswer,
-        NodesAnswer,
-        OwnerAnswer,
-        QueryAckAnswer,
-        QueryDoneAnswer,
-        QueryResponseAnswer,
-        RegistrationAnswer,
-        RegistrationsAnswer,
-        RetiredKeyAnswer,
-        RetiredServiceAnswer,
-        RevocationAnswer,
-        RevocationsAnswer,
-        RevokedTokenAnswer,
-        RotationAnswer,
-        RoundTripAnswer,
-        ServiceAnswer,
-        ServiceEventAnswer,
-        ServicesAnswer,
-        StatusAnswer,
-        TagsAnswer,
-        TokenAnswer,
-        TokensAnswer,
-        UserEventAnswer,
-        UserEventsAnswer,
-    )
-    from shoal.client.async_client import AsyncClient, AsyncQuery, AsyncStream
-    from shoal.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
-    from shoal.client.http import Client
-    from shoal.client.stream import Query, Stream
-    from shoal.client.typed import ClusterEvent, ClusterEvents, MemberEvent, MemberEvents
-    from shoal.client.waiting import WaitResult
+# Lazy, because commands such as `shoal backup` need only a small part of this package.
+lazy from shoal.api.native.answers import (
+    CheckEventAnswer,
+    DebugAnswer,
+    DeregistrationAnswer,
+    EventAnswer,
+    EventsLostAnswer,
+    EvictionAnswer,
+    ExplanationAnswer,
+    FindingAnswer,
+    FiredAnswer,
+    GapAnswer,
+    HealthAnswer,
+    HistoryAnswer,
+    IdentityAnswer,
+    InMaintenanceAnswer,
+    InstanceAnswer,
+    InstancesAnswer,
+    JournalAnswer,
+    JournalEntryAnswer,
+    KeyAnswer,
+    KeysAnswer,
+    LeaveAnswer,
+    LogAnswer,
+    MaintenanceAnswer,
+    MemberAnswer,
+    MembersAnswer,
+    MessageAnswer,
+    NewTokenAnswer,
+    NodeAnswer,
+    NodeHealthAnswer,
+    NodesAnswer,
+    OwnerAnswer,
+    QueryAckAnswer,
+    QueryDoneAnswer,
+    QueryResponseAnswer,
+    RegistrationAnswer,
+    RegistrationsAnswer,
+    RetiredKeyAnswer,
+    RetiredServiceAnswer,
+    RevocationAnswer,
+    RevocationsAnswer,
+    RevokedTokenAnswer,
+    RotationAnswer,
+    RoundTripAnswer,
+    ServiceAnswer,
+    ServiceEventAnswer,
+    ServicesAnswer,
+    StatusAnswer,
+    TagsAnswer,
+    TokenAnswer,
+    TokensAnswer,
+    UserEventAnswer,
+    UserEventsAnswer,
+)
+lazy from shoal.client.async_client import AsyncClient, AsyncQuery, AsyncStream
+lazy from shoal.client.error import ClientError, RefusedError, UnreachableError, WaitTimeoutError
+lazy from shoal.client.http import Client
+lazy from shoal.client.stream import Query, Stream
+lazy from shoal.client.typed import ClusterEvent, ClusterEvents, MemberEvent, MemberEvents
+lazy from shoal.client.waiting import WaitResult
 
 __all__ = [
     "AsyncClient",
@@ -142,18 +139,3 @@ __all__ = [
     "WaitResult",
     "WaitTimeoutError",
 ]
-
-_SOURCES = (".error", ".stream", ".typed", ".waiting", ".http", "shoal.api.native.answers", ".async_client")
-
-if not TYPE_CHECKING:  # a type checker would accept any misspelled name
-
-    def __getattr__(name: str) -> object:
-        """Import on first use: commands such as `shoal backup` need only a small part of this package."""
-        if name in __all__:
-            for source in _SOURCES:
-                if hasattr(module := import_module(source, __name__), name):
-                    return globals().setdefault(name, getattr(module, name))
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-    def __dir__() -> list[str]:
-        return sorted({*globals(), *__all__})

@@ -13,6 +13,7 @@ from contextlib import ExitStack
 from shoal.client.deadline import Deadline
 from shoal.client.error import UnreachableError
 from shoal.protocol.address import format_host_port, is_loopback
+lazy from shoal.client.tls import responds_with_tls
 
 
 def connect_if_plain(host: str, port: int, deadline: Deadline, *, expects_tls: bool) -> socket.socket | None:
@@ -36,8 +37,6 @@ def connect_if_plain(host: str, port: int, deadline: Deadline, *, expects_tls: b
 
 
 def _test_for_tls(connection: socket.socket, address: str, deadline: Deadline) -> bool:
-    from shoal.client.tls import responds_with_tls  # loads OpenSSL, which a local agent does not need
-
     deadline.watch(connection)
     connection.settimeout(deadline.remaining_s())
     try:

@@ -20,6 +20,8 @@ from shoal.node.storage.file_access import (
 )
 from shoal.node.storage.http_url import read_url
 from shoal.protocol.address import is_loopback
+lazy from shoal.node.config.config import default_data_dir as of_agent
+lazy from shoal.node.config.parse import ConfigError
 
 SERVICE_DATA_DIR = Path("/var/lib/shoal")
 """The data directory of the systemd unit."""
@@ -121,9 +123,6 @@ def read_token(path: Path, *, is_named: bool) -> str:
 
 def default_data_dir() -> Path | None:
     """Return the agent's default data directory, or None if there is no home directory."""
-    from shoal.node.config.config import default_data_dir as of_agent
-    from shoal.node.config.parse import ConfigError
-
     try:
         return of_agent(os.environ)
     except ConfigError:

@@ -3,14 +3,12 @@
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, overload
+from typing import Any, overload
 
 from shoal.discovery.directory import Source
 from shoal.discovery.lifespan import App, Lifespan, Message, Receive, Send
 from shoal.discovery.offer import Offer
-
-if TYPE_CHECKING:
-    from shoal.embedding.bridge import Bridge
+lazy from shoal.embedding.bridge import Bridge
 
 WRAPPERS_MAX = 16
 """How many wrappers are searched for a FastAPI app. By convention, each keeps the next one in `app`."""

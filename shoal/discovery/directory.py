@@ -2,16 +2,14 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from shoal.api.dns.names import ServiceName
 from shoal.client.async_client import AsyncClient
 from shoal.client.http import Client
 from shoal.discovery.endpoint import Weighted
-
-if TYPE_CHECKING:
-    from shoal.embedding.cluster import BaseCluster
-    from shoal.embedding.trio_node import Node
+lazy from shoal.embedding.cluster import BaseCluster
+lazy from shoal.embedding.trio_node import Node
 
 type Source = Client | AsyncClient | BaseCluster | Node
 

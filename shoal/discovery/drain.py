@@ -13,15 +13,12 @@ import signal
 import sys
 import threading
 import traceback
+from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
-from typing import TYPE_CHECKING
 
 from shoal.discovery.os_thread import Flag, start_thread
-
-if TYPE_CHECKING:
-    from asyncio import AbstractEventLoop
 
 Handler = Callable[[int, FrameType | None], object]
 
@@ -159,7 +156,7 @@ class _Drain:
             self._loop.call_soon_threadsafe(self, signal.SIGTERM, None)
 
 
-def _calling_loop() -> "AbstractEventLoop | None":
+def _calling_loop() -> AbstractEventLoop | None:
     """Return the event loop of the calling task, if there is one.
 
     A running loop is not enough. Under gevent, that of gunicorn's control socket seems to run in the main thread.

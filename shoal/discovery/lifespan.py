@@ -4,14 +4,13 @@ import logging
 import traceback
 from collections.abc import Awaitable, Callable, MutableMapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from shoal.client.async_client import run_in_thread
 from shoal.discovery.lifespan_error import declines_lifespan, shows_broken_app
 from shoal.discovery.offer import Offer
-
-if TYPE_CHECKING:
-    from shoal.embedding.bridge import Bridge
+from shoal.node.node import NodeEnded
+lazy from shoal.embedding.bridge import Bridge
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -29,7 +28,7 @@ _log = logging.getLogger("shoal.discovery")
 class Lifespan:
     """Stands between the server and the app for one lifespan, and stands in for an app that has none."""
 
-    def __init__(self, offer: Offer, bridge: "Bridge | None", receive: Receive, send: Send) -> None:
+    def __init__(self, offer: Offer, bridge: Bridge | None, receive: Receive, send: Send) -> None:
         self._offer = offer
         self._bridge = bridge
         self._server_receive = receive
@@ -117,9 +116,7 @@ class Lifespan:
             await self._start_node(self._bridge)
         self._offer.start()
 
-    async def _start_node(self, bridge: "Bridge") -> None:
-        from shoal.node.node import NodeEnded
-
+    async def _start_node(self, bridge: Bridge) -> None:
         if bridge.ended_node is not None:
             raise NodeEnded(RUNS_ONCE)
         if not bridge.was_started:
@@ -128,8 +125,6 @@ class Lifespan:
         bridge.check()  # it may have been started before a fork
 
     def _stop_node(self) -> None:
-        from shoal.node.node import NodeEnded
-
         assert self._bridge is not None
         with suppress(NodeEnded):
             self._bridge.leave().result()

@@ -8,6 +8,7 @@ from functools import lru_cache, partial
 from typing import Self
 
 import sniffio
+import trio
 
 from shoal.discovery.directory import Source
 from shoal.discovery.endpoint import Endpoint
@@ -103,8 +104,6 @@ def _require_instances(follower: Follower) -> Follower:
 
 async def _sleep(seconds: float) -> None:
     if sniffio.current_async_library() == "trio":
-        import trio
-
         await trio.sleep(seconds)
     else:
         await asyncio.sleep(seconds)

@@ -26,6 +26,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
+# Lazy, because the library reads SPT_NOENV when it is loaded.
+lazy from setproctitle import setproctitle, setthreadtitle
+
 from shoal.node.process import parent_death
 from shoal.node.process.interpreter import PYTHON
 
@@ -66,8 +69,6 @@ class StartRequest:
 def show_command_line(words: Iterable[str]) -> None:
     """Set the command line that `ps` shows. It has to fit into the space of the original one, hence the padding."""
     os.environ["SPT_NOENV"] = "1"  # otherwise the library also overwrites /proc/PID/environ
-    from setproctitle import setproctitle, setthreadtitle
-
     setproctitle(shlex.join(words).encode(errors="replace").decode())
     setthreadtitle("shoal")  # the short name that `top` shows
     del os.environ["SPT_NOENV"]
@@ -119,10 +120,7 @@ def serve(control: socket.socket) -> StartRequest | None:
 def _enter_network(descriptor: int) -> None:
     """Move this process into a network namespace, unless it is there already, and close the descriptor."""
     if not os.path.samestat(os.fstat(descriptor), NETWORK.stat()):
-        import ctypes
-
-        if ctypes.CDLL(None, use_errno=True).setns(descriptor, 0):
-            raise OSError(ctypes.get_errno(), "cannot enter the network namespace")
+        os.setns(descriptor)
     os.close(descriptor)
 
 

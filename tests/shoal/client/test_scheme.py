@@ -190,7 +190,7 @@ def test_client_notices_that_its_agent_has_turned_tls_on(pair):
 
 def test_dashboard_link_has_the_scheme_that_was_found(pair, monkeypatch):
     context = ssl.create_default_context(cafile=pair[0])
-    monkeypatch.setattr("shoal.client.tls.trust", lambda *_: context)  # as if the system trusted the certificate
+    monkeypatch.setattr("shoal.client.exchange.trust", lambda *_: context)  # as if the system trusted the certificate
     with listen(tls(pair)) as agent:
         assert CliRunner().invoke(ui, ["--http", agent.address]).stdout == f"https://{agent.address}/ui/\n"
 

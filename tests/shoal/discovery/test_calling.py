@@ -14,7 +14,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 import shoal
-from shoal.client import tls
+from shoal.client import exchange
 from shoal.client.deadline import Deadline
 from shoal.discovery import follower
 from shoal.httpx import Transport
@@ -97,7 +97,7 @@ def test_closing_a_client_does_not_probe_the_agent(cluster, serve, monkeypatch):
     probes = []
     readers = []
     watch = Deadline.watch
-    monkeypatch.setattr(tls, "speaks_tls", lambda *address: probes.append(address))
+    monkeypatch.setattr(exchange, "speaks_tls", lambda *address: probes.append(address))
     monkeypatch.setattr(Deadline, "watch", lambda *arguments: readers.append(watch(*arguments)))
     with httpx.Client(transport=Transport(shoal.Client(cluster.http_url))) as http:
         http.get("http://brief.service.consul/")
