@@ -23,6 +23,7 @@ from shoal.simulations.result import Result, Violation
 from shoal.simulations.world import Clock, Latency, Node, World
 from shoal.simulations.world.object_transport import ObjectTransport
 from shoal.simulations.world.transport import Transport
+lazy from shoal.simulations.world.sealed_transport import SealedTransport
 
 BEGIN_LONGEST_S = 60.0
 """Enough time for a few dozen nodes to converge after joining through one seed."""
@@ -315,7 +316,5 @@ def _start(world: World, clock: Clock) -> None:
 
 def _transport(plan: Plan) -> Callable[[World], Transport]:
     if plan.encode:
-        from shoal.simulations.world.sealed_transport import SealedTransport
-
         return SealedTransport
     return ObjectTransport

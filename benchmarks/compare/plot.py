@@ -1,14 +1,12 @@
 """Plot one figure as a bar chart of the products, grouped by cluster size."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+
+lazy from matplotlib.axes import Axes
 
 from shoal.benchmarks.compare.summary import Line
 from shoal.simulations.report.drawing import AMBER, BLUE, GREEN, GREY, UNITS_PER_INCH, Plot, new_figure, render_figure
 from shoal.simulations.report.wording import figure
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 WIDTH, HEIGHT = 450, 220
 """In units of the SVG, about a pixel each."""

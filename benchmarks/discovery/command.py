@@ -34,6 +34,7 @@ from shoal.simulations.machine import ROOT, this_machine
 from shoal.simulations.processes.agent_process import ExpectationFailed
 from shoal.simulations.processes.child import signals_interrupt
 from shoal.simulations.processes.private_network import why_no_network
+lazy from shoal.benchmarks.discovery import balancing, calls  # they need httpx, FastAPI and uvicorn
 
 PARTS = ("changes", "load", "limit", "scrape", "reads", "external", "output", "propagation", "failover", "calls")
 WITH_CONSUL = {"propagation", "failover"}
@@ -349,8 +350,6 @@ def _measure_calls(
 ) -> Iterator[Figure]:
     if missing := [name for name in ("httpx", "fastapi", "uvicorn") if find_spec(name) is None]:
         raise click.ClickException(f"cannot measure calls: run `pip install {' '.join(missing)}`")
-    from shoal.benchmarks.discovery import balancing, calls
-
     scale = calls.TINY_SCALE if is_tiny else calls.SCALE
     yield from calls.measure_calls(directory / "calls", host_count, loss_percent, scale)
     trees = _unpack_trees(directory, is_alone=is_alone)

@@ -1,14 +1,13 @@
 """Plot a curve's real and simulated measurements against cluster size, along with its formula."""
 
 from math import exp, log
-from typing import TYPE_CHECKING
+
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.ticker import FixedLocator, FuncFormatter, NullLocator
 
 from shoal.benchmarks.scale.quantities import Curve, Growth, QuantityRow, Source
 from shoal.simulations.report.drawing import AMBER, BLUE, MUTED, Plot, new_figure, render_figure, write_in_corner
 from shoal.simulations.report.wording import figure
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 HEIGHT = 300
 LINE_POINTS = 120
@@ -36,7 +35,7 @@ def draw_curve(growth: Growth, curve: Curve) -> Plot:
     return render_figure(drawing, curve.key, f"{curve.title} in {curve.unit}, by number of nodes: {label}")
 
 
-def _draw_measured(axes: "Axes", source: Source, rows: list[QuantityRow]) -> None:
+def _draw_measured(axes: Axes, source: Source, rows: list[QuantityRow]) -> None:
     colour, marker = LOOKS[source]
     across = [row.point.nodes for row in rows]
     figures = [row.point.figure for row in rows]
@@ -44,7 +43,7 @@ def _draw_measured(axes: "Axes", source: Source, rows: list[QuantityRow]) -> Non
     axes.vlines(across, [one.low for one in figures], [one.high for one in figures], color=colour, linewidth=2.5)
 
 
-def _draw_formula(axes: "Axes", growth: Growth, curve: Curve, rows: list[QuantityRow]) -> None:
+def _draw_formula(axes: Axes, growth: Growth, curve: Curve, rows: list[QuantityRow]) -> None:
     """Draw one line for an absolute formula, or one per source if theory predicts only the shape."""
     spans: list[tuple[Source, list[int]]] = [
         (source, [row.point.nodes for row in rows if row.point.source == source]) for source in LOOKS
@@ -64,9 +63,7 @@ def _between(low: int, high: int) -> list[int]:
     return sorted({round(exp(log(low) + step * index)) for index in range(LINE_POINTS + 1)})
 
 
-def _set_axes(axes: "Axes", curve: Curve, rows: list[QuantityRow]) -> None:
-    from matplotlib.ticker import FixedLocator, FuncFormatter, NullLocator
-
+def _set_axes(axes: Axes, curve: Curve, rows: list[QuantityRow]) -> None:
     sizes = sorted({row.point.nodes for row in rows})
     axes.set_xscale("log")
     axes.set_xlim(sizes[0] / AIR, sizes[-1] * AIR)

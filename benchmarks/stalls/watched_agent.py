@@ -21,6 +21,8 @@ from typing import Any, Final
 
 import trio
 
+from shoal.cli import main as run_shoal
+
 LONGEST: Final = 0
 BEGUN: Final = 1
 """The indexes of the doubles in FILE: the longest stall, and the thread's CPU time when this iteration began."""
@@ -62,8 +64,6 @@ def _is_numeric(host: str | bytes | None) -> bool:
 
 def main() -> None:
     """Run the `shoal` command with the meter and the hook."""
-    from shoal.cli import main as run_shoal
-
     meter = StallMeter(Path(sys.argv.pop(1)))
     run = trio.run
     trio.run = lambda *arguments, **options: run(*arguments, instruments=[meter], **options)

@@ -14,6 +14,8 @@ from shoal.simulations.campaign.tally import Tally
 from shoal.simulations.campaign.trial import Trial, run_trial
 from shoal.simulations.result import Result
 from shoal.simulations.scenario import Scenario
+lazy from shoal.simulations.campaign.dask_pool import DaskPool
+lazy from shoal.simulations.campaign.process_pool import ProcessPool
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,11 +100,7 @@ def open_pool(jobs: int, scheduler: str = "") -> AbstractContextManager[Pool]:
         InvalidRequest: the scheduler cannot be used.
     """
     if scheduler:
-        from shoal.simulations.campaign.dask_pool import DaskPool
-
         return DaskPool(scheduler)
     if jobs == 0:
         return InProcessPool()
-    from shoal.simulations.campaign.process_pool import ProcessPool
-
     return ProcessPool(jobs)

@@ -5,6 +5,8 @@ import traceback
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from msgspec.structs import replace as change
+
 from shoal.simulations.machine import ROOT
 from shoal.simulations.replay import PROGRAM, replay_command
 from shoal.simulations.result import Result, Violation
@@ -41,8 +43,6 @@ class Trial:
         scenario = SCENARIOS[self.scenario]
         plan = scenario.plan(self.seed, self.nodes)
         if self.encode:
-            from msgspec.structs import replace as change
-
             plan = change(plan, encode=True)
         return carry_out(Run(plan, scenario), replay_command(plan, scenario))
 

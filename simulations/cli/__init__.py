@@ -6,9 +6,9 @@ validation), `printing` (output), then one file per command.
 
 from typing import NoReturn
 
+lazy from shoal.simulations.cli.root import start
+
 
 def main() -> NoReturn:
     """Run the command line. Exit codes: 0 success, 1 violation, 2 usage error, 130 interrupted."""
-    from shoal.simulations.cli.root import start
-
     start()

@@ -6,6 +6,8 @@ import click
 
 from shoal.cli.output import print_text
 from shoal.simulations.cli.printing import print_object
+lazy from shoal.simulations.processes import REAL_SCENARIOS
+lazy from shoal.simulations.scenarios import SCENARIOS
 
 
 @click.command("list", short_help="List the scenarios, their checks and their options.")
@@ -17,9 +19,6 @@ def command(as_json: bool) -> None:
     Example:
       python -m shoal.simulations list
     """
-    from shoal.simulations.processes import REAL_SCENARIOS
-    from shoal.simulations.scenarios import SCENARIOS
-
     simulated = [
         {
             "name": scenario.name,

@@ -4,6 +4,7 @@ import click
 
 from shoal.cli.output import print_text
 from shoal.simulations.cli.root import EXIT_USAGE
+lazy from shoal.simulations.processes import REAL_SCENARIOS, run_real
 
 
 @click.command("real", short_help="Run a scenario against real agent processes.")
@@ -29,8 +30,6 @@ def command(
     Example:
       python -m shoal.simulations real kill_and_return --nodes 5
     """
-    from shoal.simulations.processes import REAL_SCENARIOS, run_real
-
     if name is None:
         click.echo("Name one of these scenarios:", err=True)
         for scenario in REAL_SCENARIOS.values():

@@ -16,6 +16,7 @@ from shoal.simulations.pool import progress
 from shoal.simulations.replay import PROGRAM
 from shoal.simulations.result import Result
 from shoal.simulations.scenario import Scenario
+lazy from shoal.simulations.report import write_report
 
 SEEDS = "1..5"
 
@@ -50,8 +51,6 @@ def command(
       python -m shoal.simulations campaign --seeds 1..100 --out results.jsonl
       python -m shoal.simulations report --in results.jsonl
     """
-    from shoal.simulations.report import write_report
-
     words = ["report", *(["--scenarios", names] if names else [])]
     scenarios = choose_scenarios(names)
     run_shown = None if shown is None else _parse_run(shown)

@@ -10,6 +10,7 @@ import click
 from shoal.cli.lazy_group import LazyGroup
 from shoal.cli.output import print_text
 from shoal.protocol.error import InvalidRequest
+lazy from shoal.node.runtime.suggestion import describe_unknown
 
 EXIT_VIOLATED = 1
 EXIT_USAGE = 2
@@ -72,8 +73,6 @@ class SimulationCommands(LazyGroup):
     table = COMMANDS
 
     def refuse(self, ctx: click.Context, name: str) -> None:
-        from shoal.node.runtime.suggestion import describe_unknown
-
         raise Mistake(describe_unknown("command", name, COMMANDS))
 
     def invoke(self, ctx: click.Context) -> Any:

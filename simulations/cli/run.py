@@ -17,6 +17,7 @@ from shoal.simulations.cli.run_options import RunOptions, order_command
 from shoal.simulations.pool import progress
 from shoal.simulations.result import Result
 from shoal.simulations.run import Run
+lazy from shoal.simulations.tracer import TracedRun
 
 STDOUT = "-"
 
@@ -59,8 +60,6 @@ def _carry_out(order: RunOptions, trace_file: str | None, checkers: tuple[type[C
             return carry_out(
                 _prepare(lambda: Run(plan, scenario, checkers=checkers, report_progress=report_progress)), line
             )
-        from shoal.simulations.tracer import TracedRun
-
         with _open_trace(trace_file) as out:
             run = _prepare(
                 lambda: TracedRun(plan, scenario, lambda text: out.write(f"{text}\n"), checkers, report_progress)

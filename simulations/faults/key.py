@@ -1,6 +1,6 @@
 """Operator actions on the cluster keys. They do nothing unless messages are encrypted."""
 
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from shoal.protocol.error import InvalidRequest
 from shoal.protocol.rekey.rotation import FOLLOW_LONGEST_S
@@ -8,9 +8,8 @@ from shoal.protocol.swim.keys.sharing import CLOSED_S
 from shoal.simulations.faults.process import NodeFault
 from shoal.simulations.world import World
 from shoal.simulations.world.node import Node
-
-if TYPE_CHECKING:
-    from shoal.simulations.world.sealed_key import SealedKeys
+lazy from shoal.simulations.world.sealed_key import SealedKeys
+lazy from shoal.simulations.world.sealed_transport import SealedTransport  # loads the whole security package
 
 ASK_AGAIN_S = 1.0
 """Seconds before retrying a change that was rejected because some members lack the key."""
@@ -121,9 +120,7 @@ class ReplaceKey(KeyFault, frozen=True):
         return f"the cluster key is replaced at n{self.node}"
 
 
-def _keys_of(world: World) -> "SealedKeys":
-    from shoal.simulations.world.sealed_transport import SealedTransport  # loads the whole security package
-
+def _keys_of(world: World) -> SealedKeys:
     if not isinstance(world.transport, SealedTransport):
         raise InvalidRequest("this world does not encrypt messages")
     return world.transport.keys

@@ -1,10 +1,8 @@
 """A node's HTTP apps and DNS responder, called without sockets."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 import dns.message
@@ -17,9 +15,9 @@ from shoal.api.dns.query import parse_query
 from shoal.api.dns.responder import Responder
 from shoal.api.facade import Facade
 
-if TYPE_CHECKING:  # Quart is slow to import, and most users of `shoal.testing` do not need it
-    from shoal.api.app import HttpSettings
-    from shoal.api.http.quart_app import HttpApp
+# Quart is slow to import, and most users of `shoal.testing` do not need it.
+lazy from shoal.api.app import HttpSettings, build_consul_app, build_http_app
+lazy from shoal.api.http.quart_app import HttpApp
 
 CACHED_MAX = 4_096
 """DNS messages. dnspython takes much longer to build or parse one than the node takes to respond."""
@@ -69,23 +67,17 @@ class FrontEnds:
 
     @property
     def _settings(self) -> HttpSettings:
-        from shoal.api.app import HttpSettings
-
         config = self._facade.config
         return HttpSettings(acl=config.acl, join_requires_token=config.join_requires_token)
 
     @cached_property
     def http_app(self) -> HttpApp:
         """The native API and Nomad's dialect."""
-        from shoal.api.app import build_http_app
-
         return build_http_app(self._facade, self._settings)
 
     @cached_property
     def consul_app(self) -> HttpApp:
         """Consul's dialect."""
-        from shoal.api.app import build_consul_app
-
         return build_consul_app(self._facade, self._settings)
 
     async def resolve(self, name: str, kind: str) -> bytes:

@@ -4,6 +4,7 @@ The relay is a process of its own, so that a busy caller adds no delay. It runs 
 imports only the standard library.
 """
 
+import fcntl
 import os
 import select
 import struct
@@ -48,8 +49,6 @@ class DelayLine:
 
 
 def _attach(tap: int, name: str) -> None:
-    import fcntl
-
     fcntl.ioctl(tap, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TAP | IFF_NO_PI))
 
 

@@ -4,7 +4,7 @@ An anonymous namespace needs no cleanup: the kernel removes it once its last pro
 closed. Creating one needs root, but no external tools.
 """
 
-import ctypes
+import fcntl
 import os
 import shutil
 import socket
@@ -16,8 +16,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self
 
-CLONE_NEWNET = 0x40000000
-"""From <linux/sched.h>."""
 SIOCSIFFLAGS = 0x8914
 """From <linux/sockios.h>."""
 IFF_UP, IFF_RUNNING = 0x1, 0x40
@@ -36,7 +34,7 @@ class PrivateNetwork:
         if sys.platform != "linux":
             raise OSError("network namespaces require Linux")
         with _returning():
-            _call("unshare", CLONE_NEWNET)
+            os.unshare(os.CLONE_NEWNET)
             self._descriptor = _open_current()
             _raise_loopback()
 
@@ -97,7 +95,7 @@ def inside_namespace(descriptor: int) -> Iterator[None]:
         OSError: the kernel rejected the request.
     """
     with _returning():
-        _call("setns", descriptor, CLONE_NEWNET)
+        os.setns(descriptor, os.CLONE_NEWNET)
         yield
 
 
@@ -109,7 +107,7 @@ def _returning() -> Iterator[None]:
         yield
     finally:
         try:
-            _call("setns", home, CLONE_NEWNET)
+            os.setns(home, os.CLONE_NEWNET)
         finally:
             os.close(home)
 
@@ -119,14 +117,6 @@ def _open_current() -> int:
 
 
 def _raise_loopback() -> None:
-    import fcntl
-
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         request = struct.pack("16sh22x", b"lo", IFF_UP | IFF_RUNNING)
         fcntl.ioctl(any_socket, SIOCSIFFLAGS, request)
-
-
-def _call(name: str, *arguments: int) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
-    if getattr(libc, name)(*arguments):
-        raise OSError(ctypes.get_errno(), f"{name}: {os.strerror(ctypes.get_errno())}")

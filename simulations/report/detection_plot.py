@@ -1,15 +1,13 @@
 """Plot the failure detection times, with one small plot per scenario."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+
+lazy from matplotlib.axes import Axes
 
 from shoal.simulations.report.drawing import AMBER, BLUE, INK, Plot, new_figure, render_figure, write_in_corner
 from shoal.simulations.report.quantile import Spread, draw_ecdf, quantile
 from shoal.simulations.report.scenario_group import DetectionTimes
 from shoal.simulations.report.wording import figure, printable, shorten
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 PLOTS_MAX = 36
 """Twelve rows of three, which keeps the page a manageable length."""
@@ -37,7 +35,7 @@ def draw_detections(scenarios: Sequence[DetectionTimes]) -> Plot:
     return render_figure(drawing, "detection", label)
 
 
-def _draw_one(axes: "Axes", times: DetectionTimes, *, is_lowest: bool) -> None:
+def _draw_one(axes: Axes, times: DetectionTimes, *, is_lowest: bool) -> None:
     title = shorten(printable(times.scenario), TITLE_CHARS_MAX)
     write_in_corner(axes, 2, title, INK)
     axes.texts[-1].set_fontweight("bold")

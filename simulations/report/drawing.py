@@ -4,15 +4,14 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from io import StringIO
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from markupsafe import Markup
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.figure import Figure
+lazy from matplotlib.layout_engine import ConstrainedLayoutEngine
 
 from shoal.protocol.error import InvalidRequest
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 UNITS_PER_INCH = 72
 WIDTH = 936
@@ -83,16 +82,13 @@ def open_drawing() -> Iterator[None]:
         yield
 
 
-def new_figure(height: float, pad: float = 3) -> "Figure":
+def new_figure(height: float, pad: float = 3) -> Figure:
     """Create an empty full-width figure. The height and the padding are in SVG units."""
-    from matplotlib.figure import Figure
-    from matplotlib.layout_engine import ConstrainedLayoutEngine
-
     layout = ConstrainedLayoutEngine(w_pad=pad / UNITS_PER_INCH, h_pad=pad / UNITS_PER_INCH)
     return Figure(figsize=(WIDTH / UNITS_PER_INCH, height / UNITS_PER_INCH), layout=layout)
 
 
-def write_in_corner(axes: "Axes", line: int, text: str, colour: str) -> None:
+def write_in_corner(axes: Axes, line: int, text: str, colour: str) -> None:
     """Write a line of text above a plot's top left corner. Line 0 is the lowest."""
     offset = (0, 7 + 15 * line)
     axes.annotate(
@@ -100,7 +96,7 @@ def write_in_corner(axes: "Axes", line: int, text: str, colour: str) -> None:
     )
 
 
-def render_figure(figure: "Figure", name: str, label: str) -> Plot:
+def render_figure(figure: Figure, name: str, label: str) -> Plot:
     """Render a figure as inline SVG. The output is deterministic.
 
     `name` prefixes every element ID, since a page has many plots. `label` is the text for screen readers.

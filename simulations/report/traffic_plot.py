@@ -1,14 +1,13 @@
 """Plot the datagrams sent per node per virtual second, with one row per scenario."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.ticker import FuncFormatter
 
 from shoal.simulations.report.drawing import BLUE, GROUND, INK, MUTED, SMALL_SIZE, Plot, new_figure, render_figure
 from shoal.simulations.report.scenario_group import SendRates
 from shoal.simulations.report.wording import figure, printable, shorten
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 ROWS_MAX = 40
 """More than there are scenarios; a row takes 30 units."""
@@ -37,12 +36,10 @@ def draw_traffic(scenarios: Sequence[SendRates]) -> Plot:
     return render_figure(drawing, "traffic", f"Datagrams per node per virtual second, by scenario: {label}")
 
 
-def _set_scale(axes: "Axes", shown: Sequence[SendRates]) -> None:
+def _set_scale(axes: Axes, shown: Sequence[SendRates]) -> None:
     most = max(rates.spread.most for rates in shown)
     least = min((rates.spread.p1 for rates in shown if rates.spread.p1 > 0), default=0.0)
     if least and most / least > LOG_FROM:
-        from matplotlib.ticker import FuncFormatter
-
         axes.set_xscale("log", nonpositive="clip")
         axes.set_xlim(least * 0.8, most * 2)
         axes.set_xlabel("datagrams sent per node per virtual second (logarithmic)")
@@ -52,7 +49,7 @@ def _set_scale(axes: "Axes", shown: Sequence[SendRates]) -> None:
         axes.set_xlabel("datagrams sent per node per virtual second")
 
 
-def _draw_row(axes: "Axes", row: int, rates: SendRates) -> None:
+def _draw_row(axes: Axes, row: int, rates: SendRates) -> None:
     spread = rates.spread
     axes.hlines(row, spread.p1, spread.p99, color=BLUE, linewidth=2)
     axes.hlines(row, spread.p25, spread.p75, color=BLUE, linewidth=10)

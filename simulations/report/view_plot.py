@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from statistics import median_low
 
+lazy from matplotlib.ticker import MaxNLocator
+
 from shoal.simulations.report.drawing import AMBER, BLUE, GREEN, GRID, INK, Plot, new_figure, render_figure
 from shoal.simulations.report.time_axis import lay_out_time
 from shoal.simulations.result import ViewSizes
@@ -19,8 +21,6 @@ def draw_views(views: Sequence[ViewSizes], times: Sequence[float]) -> Plot:
 
     `views` must not be empty. The axis is not collapsed around `times`.
     """
-    from matplotlib.ticker import MaxNLocator
-
     shown = thin_views(views, POINTS_MAX)
     axis = lay_out_time(times, shown[-1].at, 0.0, AXIS_WIDTH)
     at = [axis.place(sizes.at) for sizes in shown]

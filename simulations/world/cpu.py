@@ -11,14 +11,11 @@ that have slept.
 
 from dataclasses import dataclass
 from heapq import heapreplace
-from typing import TYPE_CHECKING
 
 from shoal.node.transport.udp import BATCH_MAX
 from shoal.protocol.swim.effects import Changed, Dial, Effect, Send, StreamSend, StreamVerdict
 from shoal.simulations.world.node import Node
-
-if TYPE_CHECKING:
-    from shoal.simulations.world.world import World
+from shoal.simulations.world.world import World
 
 INPUT_S = 0.000_2
 """CPU time to wake up and handle one input. The costs are estimates for an agent whose caches are cold because it
@@ -54,7 +51,7 @@ class _Runnable:
 class Cpu:
     """The cores that all nodes of a world share."""
 
-    def __init__(self, world: "World", cores: int, slowdown: float = 1.0, only: Node | None = None) -> None:
+    def __init__(self, world: World, cores: int, slowdown: float = 1.0, only: Node | None = None) -> None:
         """`slowdown` multiplies all CPU times, so that a small cluster can stand in for a large one.
 
         With `only`, the other nodes stay infinitely fast.

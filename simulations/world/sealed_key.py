@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from shoal.node.cluster.keyring import ASK_ROUNDS_MAX
 from shoal.protocol.error import InvalidRequest
@@ -15,10 +15,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.key_change import CLUSTER_KEY_SIZE, KeyChange, KeyStep
 from shoal.simulations.world.node import Node
 from shoal.simulations.world.sealed_guard import Guard
-from shoal.simulations.world.world import EPOCH_MS
-
-if TYPE_CHECKING:
-    from shoal.simulations.world.world import World
+from shoal.simulations.world.world import EPOCH_MS, World
 
 
 class RunningRotation(NamedTuple):
@@ -32,7 +29,7 @@ class RunningRotation(NamedTuple):
 class SealedKeys:
     """Mirrors node/cluster/keyring.py, timestamping changes with each node's wall clock."""
 
-    def __init__(self, world: "World", guard_of: Callable[[Node], Guard], entropy: Entropy) -> None:
+    def __init__(self, world: World, guard_of: Callable[[Node], Guard], entropy: Entropy) -> None:
         self._world = world
         self._guard_of = guard_of
         self._entropy = entropy

@@ -9,7 +9,6 @@ An open watch connection has no slot, no timeout and no frames. Only its dialing
 
 from collections import Counter
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from shoal.node.transport.connection import (
     LINGER_S,
@@ -36,9 +35,7 @@ from shoal.simulations.world.node import Node
 from shoal.simulations.world.sealed_end import END, RESET, StreamEnd
 from shoal.simulations.world.sealed_guard import Guard
 from shoal.simulations.world.stream import REFUSED_S, claims_of
-
-if TYPE_CHECKING:
-    from shoal.simulations.world.world import World
+from shoal.simulations.world.world import World
 
 Call = tuple[StreamEnd, Callable[[StreamEnd], None]]
 
@@ -46,7 +43,7 @@ Call = tuple[StreamEnd, Callable[[StreamEnd], None]]
 class SealedStreams:
     """All ends of streams, by node and by that node's number for the stream."""
 
-    def __init__(self, world: "World", guard_of: Callable[[Node], Guard], entropy: Entropy) -> None:
+    def __init__(self, world: World, guard_of: Callable[[Node], Guard], entropy: Entropy) -> None:
         self._world = world
         self._guard_of = guard_of
         self._entropy = entropy

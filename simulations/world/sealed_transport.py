@@ -6,7 +6,6 @@ A generator seeded by the world replaces the operating system's randomness.
 from collections import Counter
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING
 
 from shoal.protocol.address import Address
 from shoal.protocol.error import BadSignature, InvalidRequest, MalformedMessage
@@ -29,9 +28,7 @@ from shoal.simulations.world.sealed_guard import Guard
 from shoal.simulations.world.sealed_key import SealedKeys
 from shoal.simulations.world.sealed_stream import SealedStreams
 from shoal.simulations.world.signature_oracle import make_key
-
-if TYPE_CHECKING:
-    from shoal.simulations.world.world import World
+from shoal.simulations.world.world import World
 
 Tap = Callable[[Node, Node, bytes], None]
 """Called with a datagram's sender, receiver and bytes."""
@@ -42,7 +39,7 @@ NOT_SENT = "not_sent"
 class SealedTransport:
     """Delivers bytes by address alone, so the receiver may be unable to decrypt them."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         """Generate the cluster keys, and seed the source of all nonces and ephemeral keys."""
         self._world = world
         self._guards: dict[int, Guard] = {}

@@ -11,10 +11,19 @@ import unicodedata
 from collections.abc import Callable, Mapping
 from hashlib import blake2b
 from pathlib import Path
+from random import Random
 
-sys.path[0] = str(Path(__file__).parents[2])
+lazy from shoal.protocol.characters import REFUSED, find_refused, fold_name, is_printable
+lazy from shoal.protocol.error import MalformedMessage
+lazy from shoal.protocol.swim.facts.vivaldi import ORIGIN, Vivaldi
+lazy from shoal.protocol.swim.members.peer_times import PeerTimes
+lazy from shoal.protocol.wire.field import expect_text
+lazy from shoal.protocol.wire.packet import decode_packet, encode_packet
+lazy from shoal.protocol.wire.statement import decode_statement
+lazy from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
+lazy from tests.protocol.security.golden import examples
 
-from shoal.protocol.characters import REFUSED, find_refused, fold_name, is_printable  # noqa: E402  # found by the path above
+sys.path[0] = str(Path(__file__).parents[2])  # where the lazy imports are found
 
 LETTERS = [chr(code) for code in range(sys.maxunicode + 1)]
 
@@ -45,11 +54,6 @@ def judge_letters() -> dict[str, object]:
 
 def read_wire(golden: Mapping[str, Mapping[str, str]]) -> dict[str, object]:
     """Return the golden bytes after decoding and encoding, and which characters at the edges a tag may have."""
-    from shoal.protocol.error import MalformedMessage
-    from shoal.protocol.wire.field import expect_text
-    from shoal.protocol.wire.packet import decode_packet, encode_packet
-    from shoal.protocol.wire.statement import decode_statement
-    from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 
     def again(raw: bytes) -> bytes:
         return decode_statement(bytes(64) + raw).raw[64:]
@@ -77,11 +81,6 @@ def read_wire(golden: Mapping[str, Mapping[str, str]]) -> dict[str, object]:
 
 def move_coordinate() -> list[str]:
     """Return a member's exact coordinate after two hundred round trips."""
-    from random import Random
-
-    from shoal.protocol.swim.facts.vivaldi import ORIGIN, Vivaldi
-    from shoal.protocol.swim.members.peer_times import PeerTimes
-
     rng = Random(1)
     member, times = Vivaldi(rng), PeerTimes()
     for _ in range(200):
@@ -92,8 +91,6 @@ def move_coordinate() -> list[str]:
 
 def make_seals() -> dict[str, str]:
     """Return the examples of docs/protocol.md, computed by this Python."""
-    from tests.protocol.security.golden import examples
-
     return {name: made.hex() for name, made in examples().items()}
 
 

@@ -6,8 +6,9 @@ import pytest
 import trio
 
 from shoal import Config, open_node
+from shoal.node.cluster.operator_key import OperatorKeyRequired
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.license.operator_signature import operator_id
+from shoal.protocol.license.operator_signature import operator_id, sign_key_change
 from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.rekey.rotation import (
     FOLLOW_LONGEST_S,
@@ -136,9 +137,6 @@ OPERATOR = SigningKey.generate(lambda size: b"o" * size)
 
 
 async def test_rotation_needs_the_operator_key_if_one_is_set(tmp_path: Path) -> None:
-    from shoal.node.cluster.operator_key import OperatorKeyRequired
-    from shoal.protocol.license.operator_signature import sign_key_change
-
     config = Config.local(
         name="a", bind="127.0.0.1:0", data_dir=tmp_path / "a",
         revocation_operator_key=format_public_key(OPERATOR.public_key),

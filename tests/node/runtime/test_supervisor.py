@@ -57,8 +57,6 @@ async def test_cancellation_passes_through_together_with_an_error(autojump_clock
 
 
 def test_every_error_is_counted_but_few_are_logged(caplog, contained_errors):
-    import shoal.node.process.repeat_limit  # noqa: F401
-
     supervisor = Supervisor()
     for number in range(500):
         assert not supervisor.call(lambda number: {}[number], number)

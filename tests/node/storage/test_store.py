@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import trio
 
+from shoal.node.storage import schema
 from shoal.node.storage import store as store_module
 from shoal.node.storage.database import DATABASE_NAME
 from shoal.node.storage.error import StoreError
@@ -247,8 +248,6 @@ def test_store_of_another_program_is_not_touched(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("version", [1, 2])
 async def test_store_migrates_from_each_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: int) -> None:
-    from shoal.node.storage import schema
-
     every = schema.MIGRATIONS
     monkeypatch.setattr(schema, "MIGRATIONS", every[:version])
     with Store.open(tmp_path) as old:
@@ -265,8 +264,6 @@ async def test_store_migrates_from_each_version(tmp_path: Path, monkeypatch: pyt
 
 
 def test_store_failed_migration_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    from shoal.node.storage import schema
-
     Store.open(tmp_path).close()
     held = schema.MIGRATIONS
     monkeypatch.setattr(schema, "MIGRATIONS", (*held, ("CREATE TABLE later (x)", "no SQL")))

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from shoal.node.runtime.sockets import BIND_ATTEMPTS
+from shoal.node.transport import udp
 from shoal.node.transport.udp import BATCH_MAX, READ_SIZE, DatagramSocket, bind_pair
 from shoal.protocol.address import Address
 from shoal.protocol.error import InvalidRequest
@@ -166,8 +167,6 @@ async def test_pair_names_a_port_in_use(kind: socket.SocketKind) -> None:
 
 async def test_pair_retries_when_the_tcp_port_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
     """With port 0 another port is tried if TCP's is used, a bounded number of times."""
-    from shoal.node.transport import udp
-
     tried: list[Address] = []
 
     def refuse(address, kind, bind=udp._bind):

@@ -10,7 +10,7 @@ from shoal.protocol.error import InvalidRequest
 from shoal.protocol.rekey.updater import CHANGES_BURST
 from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.swim.effects import Contact, KeyChangeReceived
-from shoal.protocol.wire.key_change import KeyChange, KeyStep, derive_key_id
+from shoal.protocol.wire.key_change import KeyChange, KeyStep, derive_key_id, encode_key_change
 from shoal.protocol.wire.message import Claim, Packet
 from shoal.protocol.wire.packet import encode_packet
 from shoal.protocol.wire.statement import decode_statement
@@ -20,8 +20,6 @@ from tests.protocol.security.sample import make_identity, make_record, sign_chan
 
 def change_of(node: Node, identity: Identity, step: KeyStep, key: bytes, version: int = START_MS) -> KeyChangeReceived:
     """Return a change signed by an identity for a node's cluster."""
-    from shoal.protocol.wire.key_change import encode_key_change
-
     body = encode_key_change(identity.id, identity.public_key, step, version, key, rotates=False)
     change = decode_statement(StatementSigner(identity, node.driver.keyring.cluster_id).sign(body) + body)
     assert isinstance(change, KeyChange)

@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest, MalformedMessage
+from shoal.protocol.security import aead
 from shoal.protocol.security.channel import CHANNEL_TEXT_MAX, Channel, FrameCipher, FrameType
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX, encode_frame
 
@@ -109,8 +110,6 @@ def test_channel_refuses_frames_of_the_handshake(kind: FrameType, text: bytes) -
 
 
 def test_channel_refuses_unknown_types_and_empty_seals() -> None:
-    from shoal.protocol.security import aead
-
     for text in (b"\x05", b""):
         _, there = make_channels()
         with pytest.raises(MalformedMessage):

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import Refusal
+from shoal.protocol.security import aead
 from shoal.protocol.security.channel import FrameCipher, FrameType
 from shoal.protocol.security.handshake import Initiator, Responder
 from shoal.protocol.security.handshake_failure import HandshakeFailed, HandshakeRefused
@@ -18,6 +19,7 @@ from shoal.protocol.security.hello import (
     TYPE_INITIATOR,
     TYPE_RESPONDER,
     OwnHello,
+    _hello_key,
     choose_key,
     encode_hello,
     open_hello,
@@ -307,9 +309,6 @@ def test_hello_decoders_survive_arbitrary_bytes(data: bytes) -> None:
 
 @given(st.binary(max_size=300))
 def test_hello_content_survives_arbitrary_bytes(content: bytes) -> None:
-    from shoal.protocol.security import aead
-    from shoal.protocol.security.hello import _hello_key
-
     keyring = make_keyring()
     (frame,) = FrameBuffer().feed(make_initiator().start())
     hello = read_clear(frame, TYPE_INITIATOR)

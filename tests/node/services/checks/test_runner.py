@@ -7,6 +7,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from shoal.node.services.checks import tcp
 from shoal.node.services.checks.result import CheckResult
 from shoal.node.services.checks.runner import NETWORK_RUNS_MAX, PROGRAM_RUNS_MAX, CheckRunner
 from shoal.protocol.catalog.check import CheckStatus
@@ -95,8 +96,6 @@ async def test_runner_limits_concurrency(autojump_clock: MockClock, nursery: tri
 
 
 async def test_unexpected_exception_is_a_critical_result(autojump_clock, nursery, monkeypatch, contained_errors):
-    from shoal.node.services.checks import tcp
-
     async def fail(definition):
         raise RuntimeError("secret")
 

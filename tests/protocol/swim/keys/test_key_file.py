@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.error import InvalidRequest
-from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, encode_key_file, parse_key_file
+from shoal.protocol.swim.keys.key_file import KEY_FILE_SIZE_MAX, _check, encode_key_file, parse_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
 from tests.protocol.security.sample import NOW_MS, add_key, make_keyring
 
@@ -19,8 +19,6 @@ def two_keys() -> Keyring:
 
 def rewritten(text: str, old: str, new: str) -> str:
     """Change a file's text, and update its check line."""
-    from shoal.protocol.swim.keys.key_file import _check
-
     lines = [line for line in text.replace(old, new).splitlines() if line and not line.startswith("#")]
     return "\n".join([*lines[:-1], f"check: {_check(lines[:-1])}"])
 
