@@ -3,7 +3,7 @@
 from collections import OrderedDict
 from collections.abc import Callable
 
-from nacl.bindings import crypto_sign_open
+from nacl.bindings.crypto_sign import crypto_sign_open
 from nacl.exceptions import CryptoError
 
 from shoal.protocol.bounded import put_bounded
