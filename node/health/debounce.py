@@ -14,7 +14,7 @@ everything else out of the journal. Hence these rules:
 This module reads no clock. Its times are on the caller's.
 """
 
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Mapping
 from math import inf
 from typing import Final, NamedTuple
@@ -31,6 +31,8 @@ UNSTABLE_CHANGES: Final = 8
 """So many changes within `UNSTABLE_WINDOW_S` make a service unstable."""
 UNSTABLE_WINDOW_S: Final = 600.0
 STABLE_S: Final = 60.0
+GONE_MAX: Final = 4_096
+"""Services that are remembered after they are gone, at about 700 bytes each. That is twice what one node can have."""
 
 GONE: Final = ""
 """The state of a service that does not exist in a datacenter."""
@@ -83,17 +85,19 @@ class Debouncer[C]:
         self._on_transition = on_transition
         self._recorded: dict[ServiceKey, _Recorded] = {}
         self._pending: dict[ServiceKey, _Pending[C]] = {}
-        self._pruned_at = -inf
+        self._gone: OrderedDict[ServiceKey, None] = OrderedDict()
+        """The keys of `_recorded` whose state is `GONE`, oldest first."""
 
     @property
     def has_states(self) -> bool:
         """Whether the journal has the state of any service."""
-        return any(recorded.state != GONE for recorded in self._recorded.values())
+        return len(self._recorded) > len(self._gone)
 
     def restart(self, states: Mapping[ServiceKey, str]) -> None:
         """Forget everything, and continue from the states that the journal has."""
         self._recorded = {key: _Recorded(state) for key, state in states.items()}
         self._pending.clear()
+        self._gone.clear()
 
     def change(self, key: ServiceKey, before: str, state: str, cause: C, now: float) -> float:
         """Follow a change of the live state. Return when `settle` has to run for it."""
@@ -124,18 +128,7 @@ class Debouncer[C]:
         for key in list(self._pending):
             due_at = min(due_at, self._record_if_due(key, now, visible_since[key.datacenter]))
             yield
-        if now - self._pruned_at > UNSTABLE_WINDOW_S:
-            self._pruned_at = now
-            yield from self._prune(now - UNSTABLE_WINDOW_S)
         return due_at
-
-    def _prune(self, before: float) -> Steps[None]:
-        """Forget the services that are gone. They are kept for a while, because coming and going is flapping too."""
-        for key in list(self._recorded):
-            recorded = self._recorded.get(key)
-            if recorded is not None and recorded.state == GONE and recorded.since < before:
-                del self._recorded[key]
-            yield
 
     def _due_at(self, key: ServiceKey, visible_since: float) -> float:
         pending = self._pending.get(key)
@@ -187,4 +180,16 @@ class Debouncer[C]:
         recorded.state = pending.state
         recorded.since = at
         recorded.alternating = alternating
+        self._gone.pop(key, None)
+        if pending.state == GONE:
+            self._gone[key] = None
+            self._forget_gone(before=at - UNSTABLE_WINDOW_S)
         self._on_transition(transition)
+
+    def _forget_gone(self, before: float) -> None:
+        """Forget the oldest services that are gone. Others are kept, because coming and going is flapping too."""
+        while True:
+            oldest = next(iter(self._gone))
+            if len(self._gone) <= GONE_MAX and self._recorded[oldest].since >= before:
+                return
+            del self._gone[oldest], self._recorded[oldest]
