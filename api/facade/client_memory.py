@@ -162,7 +162,12 @@ class Account:
 
     def claim_response(self, data: bytes) -> Claim:
         """Claim a response that other connections may be sending too."""
-        return Claim(self, id(data), is_buffer=True).resize(len(data) * RESPONSE_FACTOR)
+        key = id(data)
+        size = len(data) * RESPONSE_FACTOR
+        # The claim may cancel another connection. That cancellation's traceback keeps this frame, and Hypercorn keeps
+        # the traceback in a reference cycle, so the response would stay in memory until a full collection.
+        del data
+        return Claim(self, key, is_buffer=True).resize(size)
 
     def claim_spare(self, size: int) -> bool:
         """Claim memory that only makes the connection faster, for as long as it lasts. Return False if it is scarce."""

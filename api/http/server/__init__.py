@@ -6,7 +6,8 @@ plain or TLS `transport`; `plain_probe` is the cleartext that a TLS listener acc
 `wire` converts heads to and from ASGI, and `malformed` explains parse errors.
 `listener_state` is what connections share, including the `head_cache` for repeated requests.
 `request_memory` estimates what a connection claims from the agent's memory budget.
-`hypercorn_connection` takes the place of `connection` when Hypercorn is selected.
+`hypercorn_connection` takes the place of `connection` when Hypercorn is selected, and `hypercorn_patches` installs
+the corrections in `hypercorn_http1` and `hypercorn_http2`.
 """
 
 from shoal.api.http.server.connection_limit import CONNECTIONS_MAX, WAITING_CONNECTIONS_MAX

@@ -1,8 +1,8 @@
 """One connection served by Hypercorn, which adds HTTP/2 (`--http-server hypercorn`).
 
-Hypercorn's public API cannot limit connections, replace a certificate or schedule a TLS handshake, and an exception on
-one connection stops the whole server. So Shoal accepts each connection and terminates TLS as usual, then relays the
-plaintext to a Hypercorn server that has no other client. Hypercorn recognizes HTTP/2 by its connection preface.
+Hypercorn's public API cannot limit connections, replace a certificate or schedule a TLS handshake. So Shoal accepts
+each connection and terminates TLS as usual, then relays the plaintext to a Hypercorn server that has no other client.
+Hypercorn recognizes HTTP/2 by its connection preface.
 """
 
 import logging
@@ -25,7 +25,7 @@ from shoal.api.http.request import ACCOUNT, Request
 from shoal.api.http.responses import Response
 from shoal.api.http.server.connection import HEAD_SIZE_MAX, HEAD_TOO_LARGE, LINGER_S, OVERLOADED, SUPERVISED
 from shoal.api.http.server.connection_limit import allowed_connections
-from shoal.api.http.server.hypercorn_http2 import isolate_streams
+from shoal.api.http.server.hypercorn_patches import patch_hypercorn
 from shoal.api.http.server.listener_state import Listener
 from shoal.api.http.server.request_memory import (
     HYPERCORN_CONNECTION_SIZE,
@@ -71,7 +71,7 @@ class HypercornConnections:
         except OSError as error:
             raise InvalidRequest(f"Hypercorn needs a writable temporary directory (TMPDIR): {error}") from None
         use_linear_patterns(h11)  # Hypercorn uses the installed h11, and only `shoal agent` runs it
-        isolate_streams()
+        patch_hypercorn()
         self.connections_max = allowed_connections(connections_max * FILES_PER_CONNECTION) // FILES_PER_CONNECTION
         self._requests = {has_token: trio.Semaphore(connections_max) for has_token in (False, True)}
         """Callers without a token have slots of their own, so that they cannot take those of the others."""
@@ -141,7 +141,7 @@ class HypercornConnection:
                         await self._serve(listener, self._inner, first)
         except Disconnected:
             pass
-        except Exception as error:  # Hypercorn raises on some malformed requests
+        except Exception as error:
             _log.debug("Hypercorn closed a connection: %r", error)
         finally:
             self._limit.remove(self)
@@ -181,7 +181,7 @@ class HypercornConnection:
     async def _copy(self, source: Transport, target: Transport) -> None:
         """Relay one direction. When it ends, the other gets `LINGER_S` more."""
         with suppress(Disconnected):
-            while data := await source.receive():
+            while data := await _receive(source):
                 if source is self._transport:
                     self._record_input(len(data))
                     await target.send(memoryview(data), lambda: None)
@@ -218,9 +218,9 @@ class HypercornConnection:
     async def _handle(self, scope: Any, receive: Any, send: Any) -> None:
         """The ASGI app that Hypercorn runs: the listener's app, with the real client and the limits."""
         if scope["type"] == "lifespan":
-            for _ in ("startup", "shutdown"):
-                await send({"type": f"{(await receive())['type']}.complete"})
-            return
+            await send({"type": "lifespan.startup.complete"})
+            # Hypercorn cancels the requests in progress as soon as the lifespan ends, so it lasts until `_serve` does.
+            await trio.sleep_forever()
         scope |= self._scope
         scope["extensions"] = scope.get("extensions", {}) | {ACCOUNT: self._account}
         self._listener.look_for_token(self, self._account, Request(scope))
@@ -298,6 +298,14 @@ class HypercornConnection:
                 await send(message)
 
 
+async def _receive(source: Transport) -> bytes:
+    """Return the next bytes, or none at the end. A reset counts as the end, so that the other side learns of it."""
+    try:
+        return await source.receive()
+    except Disconnected:
+        return b""
+
+
 async def _respond(send: Any, response: Response) -> None:
     await send({"type": "http.response.start", "status": response.status, "headers": response.header_list()})
     await send({"type": "http.response.body", "body": response.body})
@@ -314,7 +322,7 @@ class _Config(hypercorn.Config):
 
     errorlog = None
     include_server_header = False
-    keep_alive_timeout = graceful_timeout = math.inf
+    keep_alive_timeout = graceful_timeout = shutdown_timeout = math.inf
     keep_alive_max_requests = sys.maxsize
     h11_max_incomplete_size = h2_max_header_list_size = HEAD_SIZE_MAX
     h2_max_concurrent_streams = STREAMS_MAX
@@ -322,6 +330,7 @@ class _Config(hypercorn.Config):
     """Each entry can hold 64 KiB of a body. A short body, its end and a disconnect fit even if the app reads none."""
 
     def __init__(self, listener: socket.socket) -> None:
+        super().__init__()
         self._listener = listener
 
     def create_sockets(self) -> Sockets:

@@ -1,19 +1,17 @@
-"""Keeps the streams of an HTTP/2 connection bounded and independent of each other under Hypercorn 0.18.
+"""Keeps the streams of an HTTP/2 connection bounded and independent of each other under Hypercorn 0.19.
 
-Hypercorn keeps accepting a response's data while the client grants no flow control credit, closes the connection if
-data arrives for a request that already has its response, and never resets a stream that the app abandons. ASGI exposes
-neither flow control nor resets, so these are corrected in a subclass of its protocol. pyproject.toml therefore allows
-only the Hypercorn versions that are tested.
+Hypercorn buffers 32 KiB of each response while the client grants no flow control credit, never resets a stream that the
+app abandons, and keeps streams open after the client's input has ended. ASGI exposes neither flow control nor resets,
+so these are corrected in a subclass of its protocol.
 """
 
 from contextlib import suppress
 from typing import Any, Final
 
-import hypercorn.protocol
 import trio
 from h2.errors import ErrorCodes
 from h2.exceptions import ProtocolError
-from hypercorn.events import Event, RawData
+from hypercorn.events import Closed, Event, RawData
 from hypercorn.protocol.events import Body, StreamClosed
 from hypercorn.protocol.events import Event as StreamEvent
 from hypercorn.protocol.h2 import H2Protocol
@@ -24,42 +22,29 @@ PARSED_SIZE_MAX: Final = 16 << 10
 """Input parsed before other tasks run. A single byte can stand for a whole header, so little input can be much work."""
 
 
-def isolate_streams() -> None:
-    """Apply the corrections to every Hypercorn server in this process."""
-    hypercorn.protocol.H2Protocol = _Protocol  # type: ignore[attr-defined, assignment]
+class Http2Protocol(H2Protocol):
+    """One HTTP/2 connection."""
 
-
-def _split(event: Event) -> list[Event]:
-    if not isinstance(event, RawData) or len(event.data) <= PARSED_SIZE_MAX:
-        return [event]
-    starts = range(0, len(event.data), PARSED_SIZE_MAX)
-    return [RawData(event.data[start : start + PARSED_SIZE_MAX]) for start in starts]
-
-
-class _FinishedStream:
-    async def handle(self, event: StreamEvent) -> None:
-        """Discard the rest of the request's body."""
-
-
-class _Streams(dict[int, Any]):
-    def __missing__(self, stream_id: int) -> _FinishedStream:
-        return _FinishedStream()
-
-
-class _Protocol(H2Protocol):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.streams = _Streams()
         self._has_input = trio.Event()
+        self._is_connected = True
+
+    async def end_input(self) -> None:
+        """Close every stream. A client that sends no more cannot grant flow control credit either."""
+        await self.handle(Closed())
 
     async def handle(self, event: Event) -> None:
-        """Handle the client's input, then release the senders of streams that it has closed."""
-        self._has_input.set()
-        for part in _split(event):
-            await yield_if_busy()
-            await super().handle(part)
-        for stream_id in self.stream_buffers.keys() - self.streams.keys():
-            await self._discard_output(stream_id)
+        """Handle the client's input in parts, or the loss of the connection."""
+        if isinstance(event, RawData):
+            for start in range(0, len(event.data), PARSED_SIZE_MAX):
+                self._has_input.set()
+                await yield_if_busy()
+                await super().handle(RawData(event.data[start : start + PARSED_SIZE_MAX]))
+        elif isinstance(event, Closed):
+            self._is_connected = False
+            self._has_input.set()
+            await super().handle(event)
 
     async def stream_send(self, event: StreamEvent) -> None:
         """Handle the app's output. Sending data blocks until flow control has let it through."""
@@ -69,15 +54,14 @@ class _Protocol(H2Protocol):
         if isinstance(event, StreamClosed) and buffer is not None and not buffer.complete:
             with suppress(ProtocolError):  # the stream or the connection is closed already
                 self.connection.reset_stream(event.stream_id, ErrorCodes.CANCEL)
-                await self.send(RawData(self.connection.data_to_send()))
-            await self._discard_output(event.stream_id)
+                await self._flush()
+            await self._close_stream_buffer(event.stream_id)
         await super().stream_send(event)
         if isinstance(event, Body) and buffer is not None:
             await buffer.drain()
 
-    async def _discard_output(self, stream_id: int) -> None:
-        """Empty a stream's buffer, and wake Hypercorn's sending task to remove it."""
-        if (buffer := self.stream_buffers.get(stream_id)) is not None:
-            self.priority.unblock(stream_id)
-            await buffer.close()
-            await self.has_data.set()
+    async def _flush(self) -> None:
+        # After a failed write, Hypercorn would send a GOAWAY frame while it still holds the lock for writing. That
+        # raises an exception, which cancels every handler on the connection, and could leave a write half done.
+        if self._is_connected:
+            await super()._flush()

@@ -1,7 +1,9 @@
 """HTTP/2 under Hypercorn. test_serve.py and the dialects' tests cover HTTP/1.1 on both servers."""
 
 import os
+import socket
 import ssl
+import struct
 import tempfile
 from contextlib import asynccontextmanager
 
@@ -213,11 +215,69 @@ async def test_disconnect_releases_the_connection(activity):
 
 
 @pytest.mark.slow
-async def test_request_that_hypercorn_cannot_decode_closes_only_its_connection():
+async def test_write_completes_after_its_connection_is_reset(monkeypatch):
+    monkeypatch.setattr("shoal.api.http.server.hypercorn_connection.LINGER_S", 0.0)
+    writes = SlowWrites()
+    async with serving(writes.app) as address:
+        with trio.fail_after(10):
+            async with connect(address) as client:
+                await client.send("POST", "/slow")
+                await writes.started.wait()
+                client.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            await wait_all_tasks_blocked(0.05)
+            writes.release.set()
+            await writes.ended.wait()
+    assert writes.finished == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", ["close", "reset"])
+@pytest.mark.parametrize("version", ["1.1", "2"])
+async def test_message_is_not_given_to_a_reader_that_has_disconnected(version, ending):
+    node = MemoryNode()
+    async with serving(make_app(node)) as address:
+        async with connect(address) as client:
+            if version == "2":
+                await client.send("GET", "/v1/cluster/messages")
+            else:
+                await client.stream.send_all(b"GET /v1/cluster/messages HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            received = b""
+            with trio.fail_after(10):
+                while b"id: 0\n\n" not in received:
+                    received += await client.stream.receive_some()
+            if ending == "reset":
+                client.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        await wait_all_tasks_blocked(0.05)
+        node.message(2, b"kept")
+        await wait_all_tasks_blocked(0.05)
+    assert node.messaging.inbox.waiting_count == 1
+
+
+@pytest.mark.slow
+async def test_body_follows_an_upgrade_only_once_the_client_speaks_http2():
+    """Curl fails if more than 32 KiB directly follow the 101 response."""
+    app, body = make_app(MemoryNode()), b"x" * 50_000
+    add_routes(app, [("/large", GET, lambda _: Response(body))])
+    connection = h2.connection.H2Connection()
+    settings = connection.initiate_upgrade_connection()
+    upgrade = b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: " + settings
+    async with serving(app) as address, await trio.open_tcp_stream(address.host, address.port) as stream:
+        await stream.send_all(b"GET /large HTTP/1.1\r\nHost: localhost\r\n%s\r\n\r\n" % upgrade)
+        await wait_all_tasks_blocked(0.05)
+        with trio.fail_after(10):
+            received = await stream.receive_some()
+            assert received.startswith(b"HTTP/1.1 101")
+            assert b"xxxx" not in received
+            await stream.send_all(connection.data_to_send())
+            while b"xxxx" not in received:
+                received += await stream.receive_some()
+
+
+@pytest.mark.slow
+async def test_path_that_is_not_ascii_does_not_affect_other_connections():
     async with serving(make_app(MemoryNode())) as address, connect(address) as good, connect(address) as bad:
         assert (await good.fetch("GET", "/livez")).status == 200
-        with pytest.raises(trio.BrokenResourceError):
-            await bad.fetch("GET", "/\N{SNOWMAN}")
+        assert (await bad.fetch("GET", "/\N{SNOWMAN}")).status == 404
         assert (await good.fetch("GET", "/livez")).status == 200
 
 

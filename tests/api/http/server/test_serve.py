@@ -17,6 +17,7 @@ from shoal.api.http.responses import Response
 from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, connection_limit, load_tls, serve, transport
 from shoal.node.runtime import scheduler
 from shoal.protocol.address import Address
+from tests.api.http.slow_writes import SlowWrites
 from tests.api.http_client import RawClient, add_routes, make_app, serving
 from tests.api.memory_node import MemoryNode
 from tests.support.needs import needs_ipv6
@@ -79,7 +80,7 @@ async def test_serve_address_of_another_machine() -> None:
 
 @pytest.mark.slow
 @both_servers
-async def test_shutdown_finishes_requests_in_progress() -> None:
+async def test_shutdown_finishes_requests_in_progress(http_server) -> None:
     """At an orderly stop a request in service gets its answer, and no new connection is accepted."""
     begun, proceed, shutdown = trio.Event(), trio.Event(), trio.Event()
 
@@ -91,7 +92,8 @@ async def test_shutdown_finishes_requests_in_progress() -> None:
     app = make_app(MemoryNode())
     add_routes(app, [("/slow", POST, slow)])
     async with trio.open_nursery() as nursery:
-        address: Address = await nursery.start(serve, app, ListenConfig(Address("127.0.0.1", 0)), shutdown)
+        config = ListenConfig(Address("127.0.0.1", 0), uses_hypercorn=http_server == "hypercorn")
+        address: Address = await nursery.start(serve, app, config, shutdown)
         client = await RawClient.connect(address)
         await client.send(b"POST /slow HTTP/1.1\r\nHost: localhost\r\n\r\n")
         await begun.wait()
@@ -101,6 +103,78 @@ async def test_shutdown_finishes_requests_in_progress() -> None:
             await RawClient.connect(address)
         proceed.set()
         assert (await client.read_answer()).body == b"done"
+
+
+@pytest.mark.slow
+@both_servers
+async def test_shutdown_finishes_an_upload_in_progress() -> None:
+    writes, shutdown = SlowWrites(), trio.Event()
+    async with serving(writes.app, shutdown) as address, (client := await RawClient.connect(address)).stream:
+        await client.send(b"POST /slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{")
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        shutdown.set()
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        await client.send(b"}")
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        writes.release.set()
+        with trio.fail_after(10):
+            assert (await client.read_answer()).status == 200
+
+
+@pytest.mark.slow
+@both_servers
+async def test_half_closed_client_gets_its_response() -> None:
+    """`nc -N` closes its sending half as soon as it has sent the request."""
+    writes = SlowWrites()
+    async with serving(writes.app) as address, (client := await RawClient.connect(address)).stream:
+        await client.send(b"POST /slow HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await client.stream.send_eof()
+        await trio.testing.wait_all_tasks_blocked(0.05)
+        writes.release.set()
+        with trio.fail_after(10):
+            assert (await client.read_answer()).status == 200
+
+
+@pytest.mark.slow
+@both_servers
+async def test_end_of_a_handler_does_not_affect_the_next_request() -> None:
+    """The second request is in progress by the time that the first one's handler returns."""
+    writes, has_returned = SlowWrites(), trio.Event()
+
+    async def with_late_return(scope, receive, send):
+        await asgi_app(scope, receive, send)
+        if scope["path"] == "/livez":
+            with trio.move_on_after(0.1):  # the default server runs one handler at a time
+                await writes.started.wait()
+            has_returned.set()
+
+    asgi_app, writes.app.asgi_app = writes.app.asgi_app, with_late_return
+    async with serving(writes.app) as address, (client := await RawClient.connect(address)).stream:
+        await client.send(
+            b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\nPOST /slow HTTP/1.1\r\nHost: localhost\r\n\r\n"
+        )
+        with trio.fail_after(10):
+            await has_returned.wait()
+            await trio.testing.wait_all_tasks_blocked()
+            writes.release.set()
+            assert [(await client.read_answer()).status for _ in range(2)] == [200, 200]
+
+
+@pytest.mark.slow
+@both_servers
+async def test_abandoned_response_closes_the_connection() -> None:
+    """Otherwise the client would keep waiting for the rest."""
+    app = make_app(MemoryNode())
+
+    async def abandon(_scope, _receive, send):
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        await send({"type": "http.response.body", "body": b"part", "more_body": True})
+
+    app.asgi_app = abandon
+    async with serving(app) as address, (client := await RawClient.connect(address)).stream:
+        await client.send(b"GET /feed HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        with trio.fail_after(10):
+            assert (await client.read_until(b"never")).endswith(b"part\r\n")
 
 
 @pytest.mark.slow
