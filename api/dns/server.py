@@ -5,7 +5,6 @@ a flood, and the kernel drops what does not fit in the socket's buffer. A cache 
 cached names do not wait for it.
 """
 
-import logging
 import socket
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -45,8 +44,6 @@ MAPPED_PREFIX: Final = bytes(10) + b"\xff\xff"
 """How an IPv4 address begins on a dual-stack socket."""
 
 Control = list[tuple[int, int, bytes]]
-
-_log: Final = logging.getLogger("shoal.dns")
 
 
 def open_sockets(address: Address, *, ipv6_only: bool = False) -> tuple[socket.socket, socket.socket]:

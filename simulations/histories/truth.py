@@ -147,8 +147,6 @@ class Truth:
 
     def __init__(self, timeouts: Timeouts, links: Links, catalog_limit: int | None = None) -> None:
         self.catalog_limit = catalog_limit
-        self.lossy_at = -inf
-        """When packets were last being lost at random."""
         self.clock_jumped_at = -inf
         """When a wall clock was last set."""
         self.timeouts = timeouts
@@ -182,8 +180,6 @@ class Truth:
     def advance(self, now: float) -> None:
         """Set the time, and find the paths."""
         self.now = now
-        if self.links.loss:
-            self.lossy_at = now
         pairs = list(permutations(self.members, 2))
         self._tcp = {(one, other) for one, other in pairs if self.links.passes(one.name, other.name, "tcp")}
         self._udp = {(one, other) for one, other in pairs if self.links.passes(one.name, other.name, "udp")}

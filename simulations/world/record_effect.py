@@ -77,8 +77,6 @@ def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one b
             node.cloned = True
         case RevocationMerged() | RevocationDropped():
             _store_revocation(node.disk, effect)
-        case DuplicateFound():
-            node.twins_found += 1
         case Expelled() | SteppedDown():
             node.refusals.append(effect)
         case (
@@ -88,6 +86,7 @@ def record_effect(node: Node, effect: Effect) -> None:  # noqa: PLR0912  # one b
             | OthersDropped()
             | Synced()
             | Traced()
+            | DuplicateFound()
             | DatagramsBlocked()
             | PathChanged()
             | Refuted()

@@ -4,7 +4,6 @@ from collections.abc import Callable
 
 from quart_trio import QuartTrio
 
-from shoal.api.facade.tokens import Scope
 from shoal.api.ui.bundle import load_bundle
 from shoal.protocol.catalog.dns import AGENT_SERVICE, METRICS_ID
 from shoal.protocol.catalog.service import Service
@@ -84,11 +83,6 @@ def target_of(rule: str, query: str = "") -> str:
     """Return a path of a rule at which something exists, with its mandatory parameters."""
     asked = "&".join(filter(None, (ARGUMENTS.get(rule, "").removeprefix("?"), query)))
     return concrete(rule, GIVEN.get(rule, "web")) + (f"?{asked}" if asked else "")
-
-
-def scope_of(name: str, rule: str) -> Scope | None:
-    """Return the scope that a rule requires, or None."""
-    return ACCESS[name][1][rule]["GET"]
 
 
 async def make_view(**config: object) -> MemoryNode:

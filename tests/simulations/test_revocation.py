@@ -29,8 +29,6 @@ from tests.simulations.playbook import (
     status,
 )
 
-Cluster = Callable[[int], tuple[World, list[Node]]]
-
 
 def is_out(nodes: list[Node], subject: Node) -> bool:
     """Return whether all members share one view in which the node is revoked and unlisted."""

@@ -4,7 +4,6 @@ The connection's own task runs the app, and the socket is read only when the app
 needs no extra task. Upgrade offers are ignored, as HTTP allows.
 """
 
-import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -67,8 +66,6 @@ HEAD_TOO_LARGE: Final = Response(TOO_LARGE.format(bound=HEAD_SIZE_MAX).encode(),
 
 _CLOSE: Final = (b"connection", b"close")
 _DISCONNECT: Final = {"type": "http.disconnect"}
-
-_log: Final = logging.getLogger("shoal.http")
 
 
 class Connection:

@@ -9,8 +9,6 @@ from typing import Any, Final
 from tests.api.http_client import fetch_consul
 from tests.api.memory_node import MemoryNode
 
-RACKS: Final = {"n1": "r1", "n2": "r2"}
-
 _WEB: Final[Sequence[dict[str, Any]]] = (
     {
         "Name": "web",

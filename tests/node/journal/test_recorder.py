@@ -93,7 +93,7 @@ async def test_a_node_runs_without_its_journal(member, tmp_path):
     async with member("n1") as node:
         await node.history.flush()
         assert await node.set_tags({"a": "b"}) == {"a": "b"}
-        assert ("journal.db" in node.journal_failure, node.storage_failure) == (True, "")
+        assert ("journal.db" in node.history.failure, node.storage_failure) == (True, "")
 
 
 async def test_nothing_is_written_to_a_replaced_directory(member, tmp_path):

@@ -31,8 +31,6 @@ from tests.protocol.security.sample import (
     use_key,
 )
 
-BODY_START = 2 + 4 + 16 + 24
-
 
 def test_datagram_first_contact_takes_one_round() -> None:
     """The first ping has the sender's record, its answer has the receiver's, and later datagrams have none."""

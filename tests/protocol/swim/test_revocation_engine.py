@@ -60,7 +60,7 @@ REVOKED, OLDER, NEWER, REINSTATED = (
     ACCUSER.revoke(ABOUT, 11),
     PEER.revoke(ABOUT, 11, revoked=False),
 )
-LEAVE, REAP, JOIN = ChangeKind.LEAVE, ChangeKind.REAP, ChangeKind.JOIN
+LEAVE, REAP = ChangeKind.LEAVE, ChangeKind.REAP
 
 
 def stored(effects: list[Effect]) -> list[Revocation]:

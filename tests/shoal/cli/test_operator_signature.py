@@ -18,7 +18,6 @@ from tests.shoal.cli.conftest import Run
 from tests.shoal.cli.fake_agent import ID_1, ID_2, ID_3, FakeAgent
 from tests.shoal.cli.responses import revocation
 
-PEERS = "/v1/peers"
 MEMBERS = "/v1/cluster/members"
 REVOCATIONS = "/v1/cluster/revocations"
 ROTATE = "/v1/cluster/keys/rotate"
@@ -130,11 +129,6 @@ def test_rotation_excludes_the_deleted_peer_although_other_revocations_have_late
 
 def _no_file(path: Path) -> None:
     path.unlink()
-
-
-def _a_folder(path: Path) -> None:
-    path.unlink()
-    path.mkdir()
 
 
 @pytest.mark.parametrize(

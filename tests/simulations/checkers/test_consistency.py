@@ -15,7 +15,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import Claim
 from tests.simulations.checkers.checker_harness import CheckerHarness
 
-replace, arm, clear, discard = ViewHash.replace, TimerQueue.arm, SuspicionTable.clear, NameIndex.discard
+replace, arm, discard = ViewHash.replace, TimerQueue.arm, NameIndex.discard
 put = BroadcastQueue._put
 
 

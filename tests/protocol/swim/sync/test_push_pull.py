@@ -13,7 +13,6 @@ from shoal.protocol.swim.keys.keyring import Keyring
 from shoal.protocol.swim.sync import push_pull as sync_module
 from shoal.protocol.swim.sync.listing import END, MEMBERS_END, START, claims_about, position_of
 from shoal.protocol.swim.sync.push_pull import EXPECTED, PushPullSync, SyncStage
-from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.message import (
     Claim,
     Join,
@@ -36,11 +35,6 @@ from tests.protocol.swim.sync.conversation import exchange, packet, pair, sync
 from tests.protocol.wire.sample import author
 
 ALL = bytes(range(256))
-
-
-def number_id(number: int) -> MemberId:
-    """Return one of many ids."""
-    return MemberId(number.to_bytes(16, "big"))
 
 
 def crowd(count: int) -> list[Statement]:
