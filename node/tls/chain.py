@@ -9,18 +9,15 @@ A server cannot see its clients' roots. This module assumes that they have the r
 in the chain file. Without such a root, a cross-signature looks like any intermediate, and its dates count.
 """
 
-import warnings
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import reduce
 from itertools import islice
 from typing import Final
 
-import msgspec
-from cryptography import x509
-
 from shoal.node.storage.pem_file import all_certificates
+from shoal.node.tls.der import Fields, format_name, read_fields
 from shoal.node.tls.validity import LEAF, Validity
-from shoal.node.tls.x509 import PARSE_ERRORS, find_extension
 from shoal.protocol.escape import escape, fit
 
 PATH_LENGTH_MAX: Final = 10
@@ -29,26 +26,6 @@ PATHS_MAX: Final = 64
 """CAs that sign each other multiply the paths. Real chains have two or three."""
 NAME_LENGTH_MAX: Final = 80
 """Leaves space for the date in a status finding."""
-
-
-class _Link(msgspec.Struct, frozen=True):
-    """What path building needs of a certificate. The key identifiers are optional in X.509."""
-
-    subject: x509.Name
-    key_id: bytes | None
-    issuer: x509.Name
-    issuer_key_id: bytes | None
-    valid_from: float
-    expires_at: float
-
-    def is_issued_by(self, other: _Link) -> bool:
-        """Match an issuer as clients do, by its name and its key identifier."""
-        has_both_ids = self.issuer_key_id is not None and other.key_id is not None
-        return self.issuer == other.subject and (not has_both_ids or self.issuer_key_id == other.key_id)
-
-    @property
-    def is_root(self) -> bool:
-        return self.is_issued_by(self)
 
 
 def chain_periods(chain: str, trusted: str) -> list[Validity]:
@@ -63,55 +40,46 @@ def chain_periods(chain: str, trusted: str) -> list[Validity]:
     if not leaf:
         return []
     others = _parse(served[1:])
-    roots = [one for one in (*others, *_parse(all_certificates(trusted))) if one.is_root]
+    roots = [one for one in (*others, *_parse(all_certificates(trusted))) if _is_root(one)]
     return [_period(path) for path in islice(_paths(leaf, others, roots), PATHS_MAX)]
 
 
-def _paths(path: list[_Link], served: Sequence[_Link], roots: Sequence[_Link]) -> Iterator[list[_Link]]:
+def _paths(path: list[Fields], served: Sequence[Fields], roots: Sequence[Fields]) -> Iterator[list[Fields]]:
     """Yield each way to continue a path, up to a root or to the last issuer that is served."""
     last = path[-1]
-    issuers = [one for one in roots if last.is_issued_by(one)]
+    issuers = [one for one in roots if _is_issued_by(last, one)]
     if not issuers:
-        issuers = [one for one in served if last.is_issued_by(one) and one not in path]
-    if last.is_root or not issuers or len(path) == PATH_LENGTH_MAX:
+        issuers = [one for one in served if _is_issued_by(last, one) and one not in path]
+    if _is_root(last) or not issuers or len(path) == PATH_LENGTH_MAX:
         yield path
         return
     for issuer in issuers:
         yield from _paths([*path, issuer], served, roots)
 
 
-def _period(path: Sequence[_Link]) -> Validity:
+def _period(path: Sequence[Fields]) -> Validity:
     leaf, *issuers = path
     periods = [Validity.of(LEAF, leaf.valid_from, leaf.expires_at)]
     for one in issuers:
-        name = fit(escape(one.subject.rfc4514_string()), NAME_LENGTH_MAX)
+        name = fit(escape(format_name(one.subject)), NAME_LENGTH_MAX)
         periods.append(Validity.of(f'the CA certificate "{name}" in the HTTPS chain', one.valid_from, one.expires_at))
     return reduce(Validity.intersect, periods)
 
 
-def _parse(certificates: Iterable[str]) -> list[_Link]:
-    """Skip malformed certificates, and ignore the warnings about old roots that violate RFC 5280."""
-    links = []
-    with warnings.catch_warnings(action="ignore"):
-        for pem in certificates:
-            try:
-                links.append(_link(x509.load_pem_x509_certificate(pem.encode())))
-            except PARSE_ERRORS:
-                continue
-    return links
+def _is_issued_by(certificate: Fields, issuer: Fields) -> bool:
+    """Match an issuer as clients do, by its name and its key identifier."""
+    has_both_ids = certificate.issuer_key_id is not None and issuer.key_id is not None
+    return certificate.issuer == issuer.subject and (not has_both_ids or certificate.issuer_key_id == issuer.key_id)
 
 
-def _link(certificate: x509.Certificate) -> _Link:
-    try:
-        own = find_extension(certificate, x509.SubjectKeyIdentifier)
-        issuers = find_extension(certificate, x509.AuthorityKeyIdentifier)
-    except (x509.UnsupportedGeneralNameType, *PARSE_ERRORS):  # OpenSSL accepts extensions that `cryptography` rejects
-        own = issuers = None
-    return _Link(
-        subject=certificate.subject,
-        key_id=None if own is None else own.digest,
-        issuer=certificate.issuer,
-        issuer_key_id=None if issuers is None else issuers.key_identifier,
-        valid_from=certificate.not_valid_before_utc.timestamp(),
-        expires_at=certificate.not_valid_after_utc.timestamp(),
-    )
+def _is_root(certificate: Fields) -> bool:
+    return _is_issued_by(certificate, certificate)
+
+
+def _parse(certificates: Iterable[str]) -> list[Fields]:
+    """Skip malformed certificates."""
+    parsed = []
+    for pem in certificates:
+        with suppress(ValueError):
+            parsed.append(read_fields(pem))
+    return parsed
