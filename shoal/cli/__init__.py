@@ -15,10 +15,16 @@ lazy from shoal.node.process.early_signals import catch_early_signals
 
 def main() -> NoReturn:
     """Run the command line and exit: 0 done, 1 failed, 2 usage, 130 interrupted."""
+    is_agent = sys.argv[1:2] == ["agent"]
     try:
-        if sys.argv[1:2] == ["agent"]:  # before `run` is imported, which takes most of the startup time
+        if is_agent:  # before `run` is imported, which takes most of the startup time
             catch_early_signals()
         gc.disable()  # until `resume_gc`
         run()
     except KeyboardInterrupt:  # the imports take long enough for a Ctrl-C
         sys.exit(130)
+    finally:
+        # The interpreter's last collection would free a large catalog object by object, while a restart waits for the
+        # exit. The agent has closed its files by now, and exit handlers and the flush of the output still run.
+        if is_agent:
+            gc.freeze()
