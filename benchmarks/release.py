@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import tomllib
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import click
@@ -64,3 +65,11 @@ def trees_with_release(version: str, directory: Path) -> dict[str, Path]:
         click.echo(f"Release {version} is not in the git history, so it is left out.", err=True)
         return {"shoal": ROOT}
     return {"shoal": ROOT, version: unpack(version, directory)}
+
+
+def take_turns(products: Sequence[str], round_count: int) -> Iterator[tuple[int, str]]:
+    """Yield the number of each round with each product. The order rotates, because going first can affect a result."""
+    for number in range(round_count):
+        first = number % len(products)
+        for product in (*products[first:], *products[:first]):
+            yield number, product

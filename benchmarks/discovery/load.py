@@ -6,6 +6,7 @@ import time
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from pathlib import Path
 
 from shoal.benchmarks.discovery.agents import (
     SERVICE_NAME_COUNT,
@@ -51,13 +52,7 @@ def fill(shoal: ShoalAgents, catalog: Catalog, first_options: Sequence[str] = ()
         first_options: Further options for the first agent.
     """
     definitions = shoal.cluster.directory / "conf.d"
-    definitions.mkdir()
-    instances = [
-        define_instance(number, catalog.checks_per_instance, service_name(number, catalog.service_count))
-        for number in range(catalog.instance_count)
-    ]
-    for start in range(0, len(instances), 500):  # a definition file is limited in size
-        (definitions / f"{start}.json").write_text(json.dumps({"services": instances[start : start + 500]}))
+    write_definitions(definitions, catalog)
     for number in range(catalog.agent_count):
         shoal.make("--config-dir", str(definitions), *(() if number else first_options))
     agents = shoal.start()
@@ -66,6 +61,17 @@ def fill(shoal: ShoalAgents, catalog: Catalog, first_options: Sequence[str] = ()
         with closing(Api(agent.port, agent.enter)) as api:
             wait_for_count(api, ALL_CHECKS, catalog.check_count)
     return agents
+
+
+def write_definitions(directory: Path, catalog: Catalog) -> None:
+    """Create a directory with the definitions of one agent's instances."""
+    directory.mkdir()
+    instances = [
+        define_instance(number, catalog.checks_per_instance, service_name(number, catalog.service_count))
+        for number in range(catalog.instance_count)
+    ]
+    for start in range(0, len(instances), 500):  # a definition file is limited in size
+        (directory / f"{start}.json").write_text(json.dumps({"services": instances[start : start + 500]}))
 
 
 def wait_until_quiet(agents: Sequence[Agent]) -> None:

@@ -1,5 +1,6 @@
-"""Restart each agent of a cluster in turn, as `systemctl restart shoal` does while `shoal.socket` holds its ports."""
+"""Restart the agents of a cluster in turn, as `systemctl restart shoal` does while `shoal.socket` holds its ports."""
 
+import os
 import signal
 import socket
 import time
@@ -14,8 +15,9 @@ from pathlib import Path
 from shoal.benchmarks.compare.cpu_limit import CpuLimit
 from shoal.benchmarks.compare.network import SwitchedNetwork
 from shoal.benchmarks.discovery.agents import SERVICE_NAME_COUNT, Agent, Api, ShoalAgents, service_name
-from shoal.benchmarks.discovery.changes import VISIBLE_MAX_S
-from shoal.benchmarks.discovery.load import Catalog, fill
+from shoal.benchmarks.discovery.changes import VISIBLE_MAX_S, wait_for_count
+from shoal.benchmarks.discovery.load import ALL_CHECKS, Catalog, wait_until_quiet, write_definitions
+from shoal.benchmarks.process_cost import read_cpu_s
 from shoal.benchmarks.progress import Progress
 from shoal.benchmarks.restart.clients import (
     NAME_SERVER,
@@ -45,12 +47,35 @@ READY_POLL_MAX_S = 0.25
 class Plan:
     """The settings of a run."""
 
-    catalog: Catalog
+    instance_counts: Sequence[int]
+    """The instances of each agent."""
     rate_per_s: int
     """Of each kind of lookup."""
     loss_percent: int = 0
     slow_millicores: int | None = None
     """The CPU limit of the last agent's new process."""
+    restarts_only_last: bool = False
+
+    @property
+    def service_count(self) -> int:
+        """The number of services. Each has at least one instance."""
+        return min(SERVICE_NAME_COUNT, max(self.instance_counts))
+
+    def count_instances(self, service: int) -> list[int]:
+        """Return how many instances of a service each agent has."""
+        return [len(range(service, count, self.service_count)) for count in self.instance_counts]
+
+
+@dataclass(frozen=True, slots=True)
+class CpuTimes:
+    """The CPU seconds of a restart."""
+
+    stop_s: float
+    """Of the old process, from the stop signal until its exit."""
+    launch_s: float
+    """Of the new process until it listened. That includes restoring its own instances."""
+    load_s: float
+    """From then until it served the catalog."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +90,15 @@ class Restart:
     """From the stop signal until the agent was ready and served a whole service."""
     outcomes: Mapping[str, Sequence[Outcome]]
     """By the kind of lookup."""
+    cpu: CpuTimes
 
 
-def plan_catalog(instance_count: int) -> Catalog:
-    """Spread instances over the fewest agents that can hold them, rounding up so that all have equally many."""
-    agent_count = max(AGENTS_MIN, ceil(instance_count / SERVICES_MAX))
-    per_agent = ceil(instance_count / agent_count)
-    return Catalog(agent_count, per_agent, service_count=min(SERVICE_NAME_COUNT, per_agent))
+def spread_instances(instance_count: int, own_count: int | None = None) -> list[int]:
+    """Return the instances of each agent: the last has `own_count`, and the fewest possible agents share the rest."""
+    own = [] if own_count is None else [own_count]
+    shared_count = instance_count - sum(own)
+    agent_count = max(AGENTS_MIN - len(own), ceil(shared_count / SERVICES_MAX))
+    return [len(range(number, shared_count, agent_count)) for number in range(agent_count)] + own
 
 
 class ActivatedAgents(ShoalAgents):
@@ -99,44 +126,64 @@ class ActivatedAgents(ShoalAgents):
         return self._stack.enter_context(socket.create_server(("127.0.0.1", port), backlog=socket.SOMAXCONN))
 
 
-def restart_each(directory: Path, tree: Path, plan: Plan, progress: Progress) -> Iterator[Restart]:
-    """Start a cluster of a source tree's agents, and restart each as soon as the previous one has returned."""
-    catalog = plan.catalog
-    with ExitStack() as stack:
-        resolver = stack.enter_context(open_resolver(directory / "resolver"))
-        network = stack.enter_context(closing(SwitchedNetwork(catalog.agent_count)))
-        limit = stack.enter_context(CpuLimit()) if plan.slow_millicores else None
-        cluster = stack.enter_context(measured_cluster(directory / "agents"))
-        shoal = ActivatedAgents(cluster, tree, network, stack)
+class Rollout:
+    """A cluster of one source tree's agents, which runs until an exit stack closes."""
 
-        progress.report(f"starting {catalog.agent_count} agents with {catalog.instance_count:,} instances each")
-        hosts = [_make_lookups(agent, resolver, catalog) for agent in fill(shoal, catalog)]
-        for lookups in hosts:
+    def __init__(self, directory: Path, tree: Path, plan: Plan, progress: Progress, stack: ExitStack) -> None:
+        directory.mkdir()
+        resolver = stack.enter_context(open_resolver(directory / "resolver"))
+        network = stack.enter_context(closing(SwitchedNetwork(len(plan.instance_counts))))
+        self._plan = plan
+        self._progress = progress
+        self._limit = stack.enter_context(CpuLimit()) if plan.slow_millicores else None
+        self._cluster = stack.enter_context(measured_cluster(directory / "agents"))
+        self._shoal = ActivatedAgents(self._cluster, tree, network, stack)
+
+        progress.report(f"starting agents with {', '.join(map(str, plan.instance_counts))} instances")
+        self._hosts = [_make_lookups(agent, resolver, plan) for agent in self._fill()]
+        for lookups in self._hosts:
             for kind, lookup in lookups.items():
                 if failure := lookup(0):
                     raise ExpectationFailed(f"{kind} fails before any restart: {failure}")
         if plan.loss_percent:
             network.namespaces.lose(plan.loss_percent)
 
-        progress.report("all agents serve the catalog; restarting each")
-        for process, lookups in zip(cluster.agents, hosts, strict=True):
-            own_limit = limit if process is cluster.agents[-1] else None
-            restart = _restart(cluster, process, lookups, plan, own_limit)
-            progress.report(f"{process.name} {describe(restart)}")
-            yield restart
+    def _fill(self) -> list[Agent]:
+        plan = self._plan
+        for number, count in enumerate(plan.instance_counts):
+            definitions = self._cluster.directory / f"conf-{number}.d"
+            write_definitions(definitions, Catalog(1, count, service_count=plan.service_count))
+            self._shoal.make("--config-dir", str(definitions))
+        agents = self._shoal.start()
+        wait_until_quiet(agents)
+        for agent in agents:
+            with closing(Api(agent.port, agent.enter)) as api:
+                wait_for_count(api, ALL_CHECKS, sum(plan.instance_counts))
+        return agents
+
+    def run_round(self) -> Iterator[Restart]:
+        """Restart each agent as soon as the previous one has returned, and wait until the cluster is quiet again."""
+        processes = self._cluster.agents
+        for process, lookups in zip(processes, self._hosts, strict=True):
+            is_last = process is processes[-1]
+            if is_last or not self._plan.restarts_only_last:
+                restart = _restart(self._cluster, process, lookups, self._plan, self._limit if is_last else None)
+                self._progress.report(f"{process.name} {describe(restart)}")
+                yield restart
+        wait_until_quiet([self._shoal.describe(process) for process in processes])
 
 
-def _make_lookups(agent: Agent, resolver: Resolver, catalog: Catalog) -> dict[str, Lookup]:
+def _make_lookups(agent: Agent, resolver: Resolver, plan: Plan) -> dict[str, Lookup]:
     """Return each kind of lookup on an agent's host. Both cycle through the services."""
 
     def resolve(number: int) -> str:
-        # Instances have their host's address, and every host runs every service.
-        return resolver.look_up(agent, service_name(number, catalog.service_count), catalog.agent_count)
+        service = number % plan.service_count
+        host_count = sum(map(bool, plan.count_instances(service)))  # instances have their host's address
+        return resolver.look_up(agent, service_name(service), host_count)
 
     def read(number: int) -> str:
-        own_instances = range(number % catalog.service_count, catalog.instance_count, catalog.service_count)
-        expected = catalog.agent_count * len(own_instances)
-        return read_health(agent, service_name(number, catalog.service_count), expected)
+        service = number % plan.service_count
+        return read_health(agent, service_name(service), sum(plan.count_instances(service)))
 
     return {"getent": resolve, "http": read}
 
@@ -146,25 +193,42 @@ def _restart(
 ) -> Restart:
     def has_returned() -> bool:
         cluster.check_running()
-        # The client's own view decides, and not only the agent's claim to be ready.
-        return _is_ready(process) and not lookups["http"](0)
+        # The client's own view decides, and not only the agent's claim to be ready. The agent holds this read during
+        # the load, so the response marks its end more exactly than polling does.
+        return not lookups["http"](0) and _is_ready(process)
 
     seeds = [] if process is cluster.seed else [cluster.seed.gossip]
     with ExitStack() as limited, ExitStack() as clients:
         outcomes = {kind: clients.enter_context(looking_up(one, plan.rate_per_s)) for kind, one in lookups.items()}
         time.sleep(MARGIN_S)
         stopped_at = time.monotonic()
-        process.send_signal(signal.SIGTERM)
-        process.wait_end(STOP_MAX_S)
+        stop_cpu_s = _stop(process)
         process.spawn(join=seeds)
         if limit is not None and plan.slow_millicores:
             limited.enter_context(limit.applied(process.pid, plan.slow_millicores))
         process.wait_listening()
         launch_s = time.monotonic() - stopped_at
+        launch_cpu_s = read_cpu_s(process.pid)
         wait_until(f"{process.name} serves the catalog", has_returned, VISIBLE_MAX_S, poll_max_s=READY_POLL_MAX_S)
         duration_s = time.monotonic() - stopped_at
+        load_cpu_s = read_cpu_s(process.pid) - launch_cpu_s
         time.sleep(MARGIN_S)
-    return Restart(stopped_at, launch_s, duration_s, outcomes)
+    return Restart(stopped_at, launch_s, duration_s, outcomes, CpuTimes(stop_cpu_s, launch_cpu_s, load_cpu_s))
+
+
+def _stop(process: AgentProcess) -> float:
+    """Stop an agent, and return the CPU seconds that this took."""
+
+    def has_exited() -> bool:
+        # This leaves a zombie, whose CPU clock can still be read.
+        return os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
+
+    before_s = read_cpu_s(process.pid)
+    process.send_signal(signal.SIGTERM)
+    wait_until(f"{process.name} exits", has_exited, STOP_MAX_S)
+    after_s = read_cpu_s(process.pid)
+    process.wait_end()
+    return after_s - before_s
 
 
 def _is_ready(process: AgentProcess) -> bool:
