@@ -27,7 +27,7 @@ from shoal.benchmarks.discovery.scrape import measure_scrapes
 from shoal.benchmarks.dns.servers import consul_version
 from shoal.benchmarks.figure import Figure, figure, format_figures
 from shoal.benchmarks.progress import Progress
-from shoal.benchmarks.release import previous_release, trees_with_release
+from shoal.benchmarks.release import previous_release, take_turns, trees_with_release
 from shoal.client.error import ClientError
 from shoal.protocol.error import InvalidRequest
 from shoal.simulations.machine import ROOT, this_machine
@@ -176,7 +176,7 @@ def command(
     agents = agents or (TINY_SIZES if is_tiny else SIZES).agent_count
     plan = Plan(rows or tuple(WORKLOADS), loss)
     if is_tiny:
-        plan = replace(plan, lone_count=2, burst_count=2, steady_s=1, deploy_s=1)
+        plan = replace(plan, lone_count=2, burst_count=2, steady_s=1, deploy_s=1, deploy_round_count=1)
     needs_consul = ("changes" in parts and not is_alone) or (parts & WITH_CONSUL and "consul" in products)
     _check_networks(parts)
     failures: list[str] = []
@@ -263,24 +263,32 @@ def _unpack_trees(directory: Path, *, is_alone: bool) -> dict[str, Path]:
 def _measure_products(
     directory: Path, products: Sequence[str], agent_count: int, plan: Plan
 ) -> tuple[dict[str, Samples], list[str]]:
-    """Return the samples and the failures. A product that fails keeps its finished rows, and the others still run."""
+    """Return the samples and the failures. A product that fails keeps its finished rows, and the others still run.
+
+    The first round has all workloads. Each later one starts new clusters, and repeats only the deploy.
+    """
     trees = _unpack_trees(directory, is_alone=PREVIOUS_RELEASE not in products)
     samples: dict[str, Samples] = {name: {} for name in products if name in (*trees, "consul")}
-    failures = []
-    for name, own in samples.items():
+    failures: dict[str, str] = {}
+    round_count = plan.deploy_round_count if "deploy" in plan.workloads else 1
+    for number, name in take_turns(list(samples), round_count):
+        if name in failures:
+            continue
         progress = Progress(f"{name}, {agent_count} agents")
-        progress.report("starting")
-        cluster = running_hosts(directory / f"hosts-{name}", agent_count, trees.get(name))
+        progress.report(f"starting round {number + 1} of {round_count}")
+        cluster = running_hosts(directory / f"hosts-{name}-{number}", agent_count, trees.get(name))
+        round_plan = replace(plan, workloads=("deploy",), reads_memory=False) if number else plan
         try:
-            measure_propagation(cluster, plan, partial(_record, own, progress, monotonic()))
+            measure_propagation(cluster, round_plan, partial(_record, samples[name], progress, monotonic()))
         except (ExpectationFailed, ClientError, OSError) as error:
             progress.report(f"failed: {error}")
-            failures.append(f"{name}: {error}")
-    return samples, failures
+            failures[name] = f"{name}: {error}"
+    return samples, list(failures.values())
 
 
 def _record(samples: Samples, progress: Progress, began_at: float, new: Samples) -> None:
-    samples.update(new)
+    for key, values in new.items():
+        samples[key] = [*samples.get(key, ()), *values]
     medians = ", ".join(f"{key} {median(values):.4g}" for key, values in new.items())
     progress.report(f"after {monotonic() - began_at:.0f} s: {medians}")
 
@@ -363,11 +371,13 @@ def _summarize(
     """Yield each measured row's figures. The other products come first, because `baseline` sets the target."""
     for key, _, unit in rows:
         at_most = 0.0 if not unit else None  # the counts are of faults
-        measured = {name for name in samples if key in samples[name]}
-        for name in sorted(measured - {"shoal"}):
-            reference = figure(f"{name}: {key}", unit, samples[name][key])
+        measured = {name: own[key] for name, own in samples.items() if key in own}
+        if not unit:  # a median would hide the faults of a single round
+            measured = {name: [sum(counts)] for name, counts in measured.items()}
+        for name in sorted(measured.keys() - {"shoal"}):
+            reference = figure(f"{name}: {key}", unit, measured[name])
             yield reference
             if name == baseline and key in TARGET_RATIOS:
                 at_most = TARGET_RATIOS[key] * reference.median
         if "shoal" in measured:
-            yield figure(f"shoal: {key}", unit, samples["shoal"][key], at_most=at_most)
+            yield figure(f"shoal: {key}", unit, measured["shoal"], at_most=at_most)

@@ -42,6 +42,9 @@ class Plan:
     burst_count: int = 12
     steady_s: int = 10
     deploy_s: float = 10
+    deploy_round_count: int = 3
+    """A deploy that saturates the cores varies by a factor of two between runs, so one run shows little."""
+    reads_memory: bool = True
 
 
 class Owner:
@@ -254,7 +257,8 @@ def measure_propagation(cluster: AbstractContextManager[Hosts], plan: Plan, reco
     with ThreadPoolExecutor(WATCHER_COUNT) as pool, cluster as hosts, ExitStack() as stack:
         # Memory is read while the catalog is empty, so that it can stand beside the figures of `compare --only idle`.
         hosts.settle()
-        record({"memory": [hosts.memory_mib()]})
+        if plan.reads_memory:
+            record({"memory": [hosts.memory_mib()]})
         owners = [stack.enter_context(closing(Owner(agent))) for agent in hosts.agents]
         workloads = Workloads(hosts, owners, plan)
         stack.callback(workloads.watchers.stopped.set)
