@@ -12,17 +12,19 @@ ARG PIP_ONLY_BINARY=:all:
 WORKDIR /source
 RUN python3 -m venv /tools && python3 -m venv --without-pip /opt/shoal
 COPY deploy/requirements.lock deploy/
-RUN /tools/bin/pip --python /opt/shoal/bin/python3 install --no-cache-dir --require-hashes --no-deps \
+RUN /tools/bin/pip --python /opt/shoal/bin/python3 install --no-cache-dir --no-compile --require-hashes --no-deps \
     -r deploy/requirements.lock
 COPY . .
 RUN /tools/bin/pip wheel --no-cache-dir --no-deps -w /wheel . \
-    && /tools/bin/pip --python /opt/shoal/bin/python3 install --no-cache-dir --no-deps /wheel/*.whl
+    && /tools/bin/pip --python /opt/shoal/bin/python3 install --no-cache-dir --no-compile --no-deps /wheel/*.whl \
+    && python3 deploy/bytecode.py /opt/shoal/lib/python*/site-packages
 
 FROM ${BASE}
 # The base image has no bytecode for the standard library, and the node's user cannot write any. Without this step,
 # every start and every health check would compile it again.
-RUN python3 -m compileall -q -x '/(site-packages|test|tests|idlelib|tkinter|turtledemo)/' \
-    "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
+COPY deploy/bytecode.py /tmp/
+RUN python3 -B /tmp/bytecode.py "$(python3 -B -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
+    && rm /tmp/bytecode.py
 COPY --from=build /opt/shoal /opt/shoal
 # compose.yaml mounts the cluster's key file under /keys.
 RUN ln -s /opt/shoal/bin/shoal /usr/local/bin/shoal \
