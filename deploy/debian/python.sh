@@ -14,28 +14,37 @@ command -v micromamba >/dev/null || { echo "The package needs micromamba, to fet
 CONDA_PKGS_DIRS=$work/conda micromamba create --quiet --yes --always-copy --no-pyc --override-channels -c conda-forge \
     --prefix "$full" --relocate-prefix /usr/lib/shoal/python "python=$series" >/dev/null
 
-install -D "$full/bin/python$series" "$target/bin/python3"
-mkdir "$target/lib" "$target/ssl" "$target/licenses"
+# copy FILE DESTINATION: copy a file of the environment, and the licenses of the conda package that it belongs to.
+# SQLite has none, because it is in the public domain.
+copy() {
+    cp -L "$full/$1" "$2"
+    original=$(find "$work/conda" -path "*/$1")
+    package=${original%"/$1"}
+    if [ -d "$package/info/licenses" ]; then
+        cp -RT "$package/info/licenses" "$target/licenses/${package##*/}"
+    fi
+}
+
+mkdir -p "$target/bin" "$target/lib" "$target/ssl" "$target/licenses"
+copy "bin/python$series" "$target/bin/python3"
 cp -R "$full/lib/python$series" "$library"
 (
     cd "$library"
     rm -rf config-* curses ensurepip idlelib site-packages test tkinter turtle.py turtledemo
     cd lib-dynload
     rm -f ./*test* _curses* _tkinter* readline* xx*
+    # conda-forge's libuuid comes with the license of util-linux instead of its own. The module `uuid` works without it.
+    rm -f _uuid*
 )
 
 # Only the shared libraries that the remaining modules load.
 for module in "$library"/lib-dynload/*.so; do
     ldd "$full/lib/python$series/lib-dynload/${module##*/}"
 done | sed -n "s|.* => $full/.*/\(.*\) (0x.*|\1|p" | sort -u | while read -r name; do
-    cp -L "$full/lib/$name" "$target/lib"
+    copy "lib/$name" "$target/lib"
 done
 chmod -R u=rwX,go=rX "$target"
 
 # Trust the host's CAs, as the system's OpenSSL does, instead of conda-forge's list.
 ln -s /etc/ssl/certs "$target/ssl/certs"
 ln -s /etc/ssl/certs/ca-certificates.crt "$target/ssl/cert.pem"
-
-find "$work/conda" -path '*/info/licenses' | while read -r licenses; do
-    cp -R --no-preserve=mode "$licenses" "$target/licenses/$(basename "${licenses%/info/licenses}")"
-done
