@@ -47,7 +47,7 @@ def open_drawing() -> Iterator[None]:
     Raises InvalidRequest if matplotlib is not installed.
     """
     try:
-        import matplotlib
+        import matplotlib  # noqa: PLC0415 (an optional extra; a lazy import cannot be in a try block)
     except ImportError as error:
         raise InvalidRequest("plots need matplotlib: pip install matplotlib") from error
     with matplotlib.rc_context():

@@ -81,7 +81,7 @@ def misconfigured(app):
 
 
 async def imports_lazily(scope, receive, send):
-    import no_such_module  # noqa: F401
+    import no_such_module  # noqa: F401, PLC0415 (the app must fail when it is called)
 
 
 async def builds_lazily(scope, receive, send):
