@@ -78,11 +78,6 @@ class Namespace:
     def address_of(self, pod):
         return self.get("pods")[pod]["status"]["podIP"]
 
-    def environ_of(self, pod):
-        """Return the variables of a pod's container."""
-        entries = self.run(f"kubectl exec {pod} -- env --null").split("\0")
-        return dict(entry.split("=", 1) for entry in entries if entry)
-
     def shoal(self, pod, arguments):
         """Return the JSON that a command prints in a pod, or an empty dictionary if the pod is not running."""
         return json.loads(self.shell.attempt(f"kubectl exec {pod} -- shoal {arguments} --json").stdout or "{}")
