@@ -6,7 +6,6 @@ ASGI gives an app no control over the connection, so these faults are corrected 
   for a reader that has disconnected.
 * It leaves the connection open if the app abandons a response, so the client keeps waiting for the rest.
 * During a shutdown, it closes the connection when a request's body ends, before the response is sent.
-* When the app returns, it ends the connection's current request, which may already be the next one.
 """
 
 import h11

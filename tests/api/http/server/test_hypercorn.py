@@ -1,4 +1,4 @@
-"""HTTP/2 under Hypercorn. test_serve.py and the dialects' tests cover HTTP/1.1 on both servers."""
+"""HTTP/2 and disconnects under Hypercorn. test_serve.py and the dialects' tests cover HTTP/1.1 on both servers."""
 
 import os
 import socket
@@ -19,7 +19,7 @@ from shoal.api.http.server import ListenConfig, ListenFailed, TlsSlot, load_tls,
 from shoal.api.http.upload import BODY_SIZE_MAX
 from shoal.protocol.address import Address
 from tests.api.http.slow_writes import SlowWrites
-from tests.api.http_client import HttpResponse, add_routes, make_app, make_consul_app, serving
+from tests.api.http_client import HttpResponse, RawClient, add_routes, make_app, make_consul_app, serving
 from tests.api.memory_node import ADMIN_TOKEN, MemoryNode
 from tests.support.certificate import Authority
 
@@ -251,6 +251,16 @@ async def test_message_is_not_given_to_a_reader_that_has_disconnected(version, e
         node.message(2, b"kept")
         await wait_all_tasks_blocked(0.05)
     assert node.messaging.inbox.waiting_count == 1
+
+
+@pytest.mark.slow
+async def test_blocking_query_of_a_half_closed_client_ends_without_an_error():
+    async with serving(make_consul_app(MemoryNode())) as address, (client := await RawClient.connect(address)).stream:
+        index = (await client.fetch("GET", "/v1/catalog/services")).headers["x-consul-index"]
+        await client.send(f"GET /v1/catalog/services?index={index} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+        await client.stream.send_eof()
+        with trio.fail_after(10):
+            assert await client.read_until(b"never") == b""
 
 
 @pytest.mark.slow

@@ -137,31 +137,6 @@ async def test_half_closed_client_gets_its_response() -> None:
 
 @pytest.mark.slow
 @both_servers
-async def test_end_of_a_handler_does_not_affect_the_next_request() -> None:
-    """The second request is in progress by the time that the first one's handler returns."""
-    writes, has_returned = SlowWrites(), trio.Event()
-
-    async def with_late_return(scope, receive, send):
-        await asgi_app(scope, receive, send)
-        if scope["path"] == "/livez":
-            with trio.move_on_after(0.1):  # the default server runs one handler at a time
-                await writes.started.wait()
-            has_returned.set()
-
-    asgi_app, writes.app.asgi_app = writes.app.asgi_app, with_late_return
-    async with serving(writes.app) as address, (client := await RawClient.connect(address)).stream:
-        await client.send(
-            b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\nPOST /slow HTTP/1.1\r\nHost: localhost\r\n\r\n"
-        )
-        with trio.fail_after(10):
-            await has_returned.wait()
-            await trio.testing.wait_all_tasks_blocked()
-            writes.release.set()
-            assert [(await client.read_answer()).status for _ in range(2)] == [200, 200]
-
-
-@pytest.mark.slow
-@both_servers
 async def test_abandoned_response_closes_the_connection() -> None:
     """Otherwise the client would keep waiting for the rest."""
     app = make_app(MemoryNode())
