@@ -155,3 +155,10 @@ def test_hints_of_up_work_on_a_small_terminal(tmp_path, monkeypatch, name, width
     assert paste(f'{export}; echo "$SHOAL_DATA_DIR"', tmp_path) == f"{base / 'n1'}\n"
     words = paste(output.partition("to restart it:\n")[2], tmp_path).splitlines()
     assert {"agent", "n2", str(base / "n2"), str(base / "key")} <= set(words)
+
+
+def test_command_of_an_isolated_python_ignores_the_home_of_another(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONHOME", str(tmp_path))
+    program = "from shoal.node.process.shell import python_command; print(python_command())"
+    python = subprocess.check_output([sys.executable, "-I", "-c", program], text=True).strip()
+    assert subprocess.check_output(f"{python} -c 'print(1)'", shell=True, text=True) == "1\n"

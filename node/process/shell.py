@@ -14,6 +14,7 @@ from itertools import groupby
 from pathlib import Path
 lazy from shutil import which  # every command imports this module, and shutil loads three compression libraries
 
+from shoal.node.process.interpreter import PYTHON
 from shoal.protocol.escape import escape
 
 COMMAND = re.compile(r"(`(?! )[^`]*(?<! )`)")
@@ -58,7 +59,8 @@ def quote_path(path: Path | str) -> str:
 
 def python_command() -> str:
     """Return how to run this interpreter from any directory: `python` if that is this one, else its path."""
-    return "python" if _is_on_path("python") else quote_path(sys.executable)
+    executable, *flags = PYTHON
+    return " ".join(("python" if _is_on_path("python") else quote_path(executable), *flags))
 
 
 def shoal_command() -> str:
