@@ -202,6 +202,7 @@ TYPES["body_size"] = Value(int, 0, 66_000)
 TYPES["blocks"] = _bytes(0, 66_000)
 TYPES["outcomes"] = _bytes(0, 32)
 TYPES["filler"] = _bytes(0, 1400)
+TYPES["bitmap"] = _bytes(0, 1400)
 TYPES["packet"] = _bytes(0, 60_000)
 TYPES["b8"] = _bytes(8, 8)
 TYPES["piece"] = _bytes(0, 1000)
@@ -216,7 +217,7 @@ RESPONSE: Final = fields("id:u63 payload:response_payload", defaults={"payload":
 
 type Table = dict[int, tuple[str, Fields]]
 PACKET: Final[Table] = {
-    1: ("ping", fields("number:u32")),
+    1: ("ping", fields("number:u32 suspects:bitmap", defaults={"suspects": b""}, hints=("suspects",))),
     2: ("ack", fields("number:u32 view_hash:u64", defaults={"view_hash": None})),
     3: ("ping-req", fields("number:u32 target:b16 budget:budget")),
     4: ("nack", fields("number:u32")),

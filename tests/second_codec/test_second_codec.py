@@ -40,7 +40,7 @@ LATER_KEY: Final = COUNTING[0x40:0x60]
 NODE: Final = COUNTING[:16]
 
 MEANINGS: Final[dict[str, dict[str, Any]]] = {
-    "ping": {"number": 0x01020304},
+    "ping": {"number": 0x01020304, "suspects": b""},
     "ack": {"number": 7, "view_hash": 0xAABBCCDDEEFF0011},
     "ping-req": {"number": 7, "target": NODE, "budget": 500},
     "nack": {"number": 7},
@@ -131,6 +131,13 @@ def _identities() -> None:
     assert (ALICE.public_key, ALICE.id, BOB.id) == (HEX["alice-public-key"], HEX["alice-id"], HEX["bob-id"])
     assert HEX["alice-identity"] == b"SHOALID\1" + ALICE.id + ALICE.seed
     assert HEX["cluster-id"] == CLUSTER.id
+
+
+@shows("ping-with-suspects")
+def _ping_with_suspects() -> None:
+    bits = {int.from_bytes(NODE) // 40**place % 40 for place in range(3)}
+    bitmap = sum(2**bit for bit in bits).to_bytes(5, "little")
+    assert codec.read_packet(HEX["ping-with-suspects"]) == [("ping", {"number": 0x01020304, "suspects": bitmap})]
 
 
 def _statement(example: str, kind: str, **values: object) -> dict[str, Any]:
@@ -349,7 +356,7 @@ def test_second_codec_refuses_the_characters_of_the_page() -> None:
 def test_second_codec_ignores_what_later_versions_add() -> None:
     added = [1, True, None, 0.5, "text", b"bytes", [1, "text"]]
     assert codec.read_packet(msgpack.packb([[1, 7, *added], [2, 7, None, *added], [31, *added], [200]])) == [
-        ("ping", {"number": 7}),
+        ("ping", {"number": 7, "suspects": b""}),
         ("ack", {"number": 7, "view_hash": None}),
         ("unknown", {"kind": 31}),
         ("unknown", {"kind": 200}),
