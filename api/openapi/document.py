@@ -2,7 +2,7 @@
 
 import inspect
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypedDict
 
 from quart_trio import QuartTrio
@@ -11,7 +11,7 @@ from shoal.api.facade.tokens import ALWAYS_ENFORCED
 from shoal.api.http.operation import ATTRIBUTE, Operation, Parameter, Remote
 from shoal.api.http.responses import JSON_TYPE, TEXT_TYPE, is_native
 from shoal.api.openapi.parameters import PATH_PARAMETERS
-from shoal.api.openapi.schema import Schema, build_schemas
+from shoal.api.openapi.schema import Schema, build_schemas, keep_sources
 
 OPENAPI_VERSION: Final = "3.1.0"
 
@@ -66,10 +66,19 @@ def read_routes(app: QuartTrio, *, skips_undocumented: bool = False) -> Iterator
             yield Route(rule.rule, method, handler, declared)
 
 
+def prepare_document(app: QuartTrio) -> None:
+    """Read the files that `build_document` needs, because an upgrade may replace them before the first request."""
+    keep_sources(_list_types(read_routes(app, skips_undocumented=True)))
+
+
+def _list_types(routes: Iterable[Route]) -> list[Any]:
+    return [RefusalAnswer, *(type_ for route in routes for type_ in (route.operation.body, route.operation.answer))]
+
+
 def build_document(app: QuartTrio, title: str, version: str) -> dict[str, Any]:
     """Return the document of an app that has all its routes. Views without an `@operation` are left out."""
     routes = list(read_routes(app, skips_undocumented=True))
-    types = [RefusalAnswer, *(type_ for route in routes for type_ in (route.operation.body, route.operation.answer))]
+    types = _list_types(routes)
     schemas, components = build_schemas(types)
     by_type = dict(zip(types, schemas, strict=True))
     paths: dict[str, dict[str, Any]] = {}

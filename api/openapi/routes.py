@@ -1,8 +1,8 @@
 """/openapi.json and /docs. They need no token, and are generated on first use."""
 
 from functools import cache
-from importlib.resources import files
-from typing import Any
+from pathlib import Path
+from typing import Any, Final
 
 from jinja2 import Environment
 from quart import Blueprint
@@ -14,15 +14,19 @@ from shoal.api.http.pipeline import GET_HEAD
 from shoal.api.http.quart_app import make_blueprint
 from shoal.api.http.request import Request
 from shoal.api.http.responses import HTML_TYPE, Response
-from shoal.api.openapi.document import build_document
+from shoal.api.openapi.document import build_document, prepare_document
 from shoal.api.openapi.parameters import PRETTY
 from shoal.api.openapi.schema import describe_type
 from shoal.api.ui.bundle import load_bundle
 from shoal.api.ui.routes import PAGE_HEADERS
 
+_TEMPLATE: Final = Path(__file__).with_name("docs.html").read_text("utf-8")
+"""Read at import, because an upgrade may replace the file before the first request."""
+
 
 def documentation_blueprint(app: QuartTrio, title: str, version: str) -> Blueprint:
     """Return /openapi.json and /docs, which describe all routes that the app has once it is served."""
+    prepare_document(app)
     document = cache(lambda: build_document(app, title, version))
     encoded = cache(lambda: encode_json(document()))
     page = cache(lambda: _render(document()))
@@ -41,7 +45,6 @@ def documentation_blueprint(app: QuartTrio, title: str, version: str) -> Bluepri
 
 
 def _render(document: dict[str, Any]) -> Response:
-    template = files(__package__).joinpath("docs.html").read_text("utf-8")
-    page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(template)
+    page = Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True).from_string(_TEMPLATE)
     shown = page.render(document=document, describe_type=describe_type, assets=f"/ui/{load_bundle().version}")
     return Response(shown.encode(), 200, HTML_TYPE, PAGE_HEADERS)

@@ -5,6 +5,8 @@ import inspect
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
+from pathlib import Path
+from types import get_original_bases
 from typing import Any, Final, get_args, get_type_hints
 
 import msgspec
@@ -12,6 +14,9 @@ import msgspec
 REFERENCE: Final = "#/components/schemas/"
 
 Schema = dict[str, Any]
+
+_kept: set[type] = set()
+"""The classes whose source has been read."""
 
 
 def build_schemas(types: Iterable[Any]) -> tuple[list[Schema], dict[str, Schema]]:
@@ -25,6 +30,19 @@ def build_schemas(types: Iterable[Any]) -> tuple[list[Schema], dict[str, Schema]
         if "properties" in component:
             _describe(component, _field_docs(classes[name].__module__, name))
     return list(schemas), dict(sorted(components.items()))
+
+
+def keep_sources(types: Iterable[Any]) -> None:
+    """Read the source files that `build_schemas` needs for some types. Parsing them takes far longer, and can wait."""
+    pending = list(types)
+    while pending:
+        type_ = pending.pop()
+        if not isinstance(type_, type):
+            pending += get_args(type_)
+        elif type_.__module__.startswith("shoal.") and type_ not in _kept:
+            _kept.add(type_)
+            _source_of(type_.__module__)
+            pending += (*get_original_bases(type_), *type_.__annotations__.values())
 
 
 def describe_type(schema: Schema) -> Iterator[tuple[str, str]]:
@@ -103,5 +121,10 @@ def _fields(class_: ast.ClassDef) -> Iterator[tuple[str, str]]:
 
 @cache
 def _classes_of(module: str) -> dict[str, ast.ClassDef]:
-    tree = ast.parse(inspect.getsource(sys.modules[module]))
+    tree = ast.parse(_source_of(module))
     return {one.name: one for one in tree.body if isinstance(one, ast.ClassDef)}
+
+
+@cache
+def _source_of(module: str) -> bytes:
+    return Path(inspect.getfile(sys.modules[module])).read_bytes()

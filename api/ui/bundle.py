@@ -1,4 +1,4 @@
-"""The dashboard's files, loaded on first use.
+"""The dashboard's files, which are compressed on first use.
 
 Assets are served under a path that contains a hash of all of them, so browsers can cache them until an upgrade.
 """
@@ -6,7 +6,7 @@ Assets are served under a path that contains a hash of all of them, so browsers 
 import gzip
 from functools import cache
 from hashlib import blake2b
-from importlib.resources import files
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from jinja2 import Environment
@@ -19,6 +19,10 @@ TYPES: Final = {
     "svg": "image/svg+xml",
 }
 HASH_SIZE: Final = 8
+_SOURCES: Final = {
+    file.name: file.read_bytes() for file in Path(__file__).with_name("files").iterdir() if file.is_file()
+}
+"""Read at import, because an upgrade may replace the files before the first request."""
 
 
 class File(NamedTuple):
@@ -39,10 +43,8 @@ class Bundle(NamedTuple):
 
 @cache
 def load_bundle() -> Bundle:
-    """Read, hash and compress the files, which then take about 60 kB of memory."""
-    sources = {
-        entry.name: entry.read_bytes() for entry in files(__package__).joinpath("files").iterdir() if entry.is_file()
-    }
+    """Hash and compress the files."""
+    sources = dict(_SOURCES)
     joined = b"".join(name.encode() + sources[name] for name in sorted(sources))
     version = blake2b(joined, digest_size=HASH_SIZE).hexdigest()
     page = Environment(autoescape=True).from_string(sources[PAGE].decode())

@@ -27,7 +27,7 @@ from typing import IO, NamedTuple
 from shoal.node.process.regular_file import open_file, read_start
 from shoal.node.storage.error import StoreError, store_errors
 from shoal.node.storage.file import has_unnamed_files
-from shoal.node.storage.schema import LOG_SUFFIX, check_integrity
+from shoal.node.storage.schema import LOG_SUFFIX, check_integrity, file_uri
 
 ATTEMPTS_MAX = 50
 """The WAL is reset after about 4 MB of commits, so even beside a very busy agent few attempts fail."""
@@ -92,7 +92,7 @@ def open_snapshot(path: Path, directory: Path | None = None) -> Iterator[tuple[I
         named = [stack.enter_context(NamedTemporaryFile(dir=directory, prefix=".shoal-")) for _ in range(2)]
         pages, rows = (stack.enter_context(os.fdopen(os.dup(one.fileno()), "r+b")) for one in named)
         # Network shares may not have locks.
-        pages_uri, rows_uri = (f"{Path(one.name).as_uri()}?nolock=1" for one in named)
+        pages_uri, rows_uri = (f"{file_uri(Path(one.name))}?nolock=1" for one in named)
         connection = stack.enter_context(closing(sqlite3.connect(rows_uri, uri=True, isolation_level=None)))
         connection.executescript("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA temp_store = MEMORY")
         connection.execute("ATTACH ? AS source", (f"{pages_uri}&mode=ro",))

@@ -1,15 +1,14 @@
-"""Attaches event handlers to the agent. Their code is imported only once the configuration has one."""
+"""Attaches event handlers to the agent. Their imports are lazy, because an embedded node never runs any."""
 
 import logging
 from collections.abc import Callable
-from importlib import import_module
 
 import trio
 
 from shoal.api.facade import Facade
 from shoal.node.config.config import Config
 lazy from shoal.agent.handlers.dispatch import Dispatcher
-lazy from shoal.agent.handlers.webhook import check_webhook  # scripts need no HTTP client
+lazy from shoal.agent.handlers.webhook import check_webhook
 lazy from shoal.node.config.handlers import HandlerSpec, handler_specs
 
 _log = logging.getLogger("shoal.handler")
@@ -19,7 +18,6 @@ def check_handlers(config: Config) -> tuple[HandlerSpec, ...]:
     """Return the configured handlers. Raises ConfigError if one of them cannot run."""
     if not config.has_handlers:
         return ()
-    import_module("shoal.agent.handlers.dispatch")  # importing it later would stall the running node
     specs = handler_specs(config)
     for spec in specs:
         if spec.url:

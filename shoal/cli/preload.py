@@ -23,15 +23,16 @@ def _skip_teardown() -> None:
 if __name__ == "__main__":
     atexit.register(_skip_teardown)  # registered before the imports, so it runs after their exit handlers
     gc.disable()  # imports leave almost no garbage
+    from shoal.agent.libraries import import_http_libraries
+    from shoal.agent.loading import load_code
     from shoal.cli.root import COMMANDS, run
+    from shoal.node.config.config import Config
     from shoal.up.fork_server import serve, show_command_line
 
-    import_module("shoal.agent.http")
-    import_module("shoal.agent.dns")
-    import_module("shoal.api.consul.routes")
-    import_module("shoal.api.app")
+    import_http_libraries()
     for location, _ in COMMANDS.values():
         import_module(location.partition(":")[0])
+    load_code(Config.local(consul_http="127.0.0.1:0", dns="127.0.0.1:0"))  # as the nodes of `shoal up`
     show_command_line([sys.executable, "-m", "shoal.cli.preload"])
     gc.enable()
     if request := serve(socket.socket(fileno=os.dup(0))):

@@ -5,6 +5,7 @@ import os
 import resource
 import signal
 import socket
+import sys
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -18,6 +19,13 @@ from tests.support.polling import wait_until
 from tests.support.webhook_receiver import receiving_webhooks
 
 pytestmark = [pytest.mark.end_to_end, pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs Linux")]
+
+DASHBOARD_OPENS_A_FILE = """
+import os, shoal.api.ui.bundle, shoal.cli
+shoal.api.ui.bundle._pack = lambda *_: open(os.devnull)
+shoal.cli.main()
+"""
+"""An agent with a route that does not handle the failure to open a file, which no real route is known to do."""
 
 
 @pytest.fixture
@@ -105,7 +113,7 @@ def test_agent_starts_and_works_without_threads(cgroup, cluster, service_port, t
 
 def test_failed_request_is_logged_as_a_shortage(cluster):
     agent = cluster.make("n1")
-    agent.is_forked = False  # nothing is imported yet
+    agent.command = (sys.executable, "-c", DASHBOARD_OPENS_A_FILE)
     agent.start()
     with closing(HTTPConnection(agent.http_bind, timeout=20)) as connection:
         connection.request("GET", "/readyz")

@@ -1,11 +1,8 @@
 """The agent's process: what happens before the node starts, and how each failure ends."""
 
-import importlib
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
@@ -90,17 +87,11 @@ async def test_http_is_imported_before_the_node_starts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, http: str
 ) -> None:
     """HTTP is imported before the node starts, as its 0.4 s would be a stall; without HTTP it is not imported."""
-    imported: list[str] = []
-
-    def import_module(name: str) -> ModuleType:
-        imported.append(name)
-        return importlib.import_module(name)
-
-    monkeypatch.setattr(run, "import_module", import_module)
+    prepared: list[Config] = []
+    monkeypatch.setattr(run, "prepare_server", prepared.append)
     monkeypatch.setattr(run, "bring_up", _raising(StoreError("here the node would speak")))
     await run.run_agent(Config.local(name="n1", data_dir=tmp_path, http=http))
-    assert imported == ([] if http == "off" else ["shoal.agent.http"])
-    assert http == "off" or "shoal.agent.http" in sys.modules
+    assert len(prepared) == (http != "off")
 
 
 async def test_failure_before_the_signal_handler_starts_prints_no_traceback(

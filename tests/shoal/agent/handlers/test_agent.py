@@ -1,7 +1,5 @@
 """Handlers in the agent: reloading them, and not loading them when there are none."""
 
-import sys
-
 import pytest
 import trio
 
@@ -9,7 +7,6 @@ from shoal.agent.handler_loader import Handlers
 from shoal.api.facade import Facade
 from shoal.protocol.error import InvalidRequest
 from tests.shoal.agent.reload_harness import reloading
-from tests.support import programs
 
 HANDLER = "[[handler]]\nname='a'\nevents=['user', 'member-join']\nscript='(echo {}; cat) >> out'\n"
 
@@ -43,19 +40,3 @@ async def test_reload_adds_changes_and_rejects_handlers(tmp_path, monkeypatch):
         await fire(b"after")
         nursery.cancel_scope.cancel()
     assert (tmp_path / "out").read_text().split() == ["one", "1", "one", "2", "two", "3"]
-
-
-@pytest.mark.long
-def test_agent_without_handlers_does_not_import_them(tmp_path):
-    (tmp_path / "a.toml").write_text("bind='127.0.0.1:0'\nhttp='off'\ndata_dir='d'")
-    program = """
-import os, sys, trio
-from shoal.agent import run_agent
-from shoal.node.config.load import load_config
-from shoal.node.process.systemd import Notifier
-Notifier.ready = lambda *_: os.kill(os.getpid(), 15)
-assert trio.run(run_agent, load_config({"config": "a.toml"}, {})) == 0
-print(*(name for name in sys.modules if name.startswith(("shoal.agent.handlers", "shoal.node.config.handler"))))
-"""
-    done = programs.run(sys.executable, "-c", program, cwd=tmp_path, timeout_s=60, check=True)
-    assert done.stdout.split() == []
