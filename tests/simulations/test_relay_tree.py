@@ -109,16 +109,19 @@ def test_a_relay_that_acknowledges_and_drops_loses_nothing(index):
     assert measure(fleet, Fleet.change_steadily).longest_s <= 15
 
 
-def test_a_slow_member_gets_fewer_batches_and_delays_nobody():
-    fleet = Fleet(8, 0)
+@pytest.mark.parametrize("seed", [1, 2, 3, *long_cases(*range(4, 11))])
+def test_a_slow_member_gets_fewer_batches_and_delays_nobody(seed):
+    fleet = Fleet(8, 0, seed=seed)
     slow = fleet.nodes.pop(3)
-    to_slow, to_quick = Batches(slow), Batches(fleet.nodes[1])
-    for batches in (to_slow, to_quick):
-        fleet.world.watch(batches)
-    for turn in range(25):
+    for turn in range(75):
         # It runs for less than a round trip. With more, it would ack some batches at once, and count as quick again.
         fleet.world.after(0.4 * turn, partial(fleet.world.pause, slow, 0.3995))
-    assert measure(fleet, Fleet.change_steadily).longest_s <= 0.5
+
+    # A busy link asks for an ack about once a second, so it can take many seconds to learn that its member is slow.
+    to_slow, to_quick = Batches(slow), Batches(fleet.nodes[1])
+    for batches in (to_slow, to_quick):
+        fleet.world.after(20.0, partial(fleet.world.watch, batches))
+    assert measure(fleet, partial(Fleet.change_steadily, duration_s=30.0)).longest_s <= 0.5
     assert len(to_slow.sizes) < 0.75 * len(to_quick.sizes)
 
 

@@ -1,5 +1,6 @@
 """Engines that start from a shared view share its two rings, and see the same order as engines that do not."""
 
+import gc
 import tracemalloc
 
 import pytest
@@ -26,6 +27,7 @@ def peak_bytes_to_read_rings(size):
     _, nodes = settled(size)
     engine = nodes[0].engine
     engine.membership.drop(engine.membership.get(nodes[1].id))
+    gc.collect()  # empties the interpreter's free lists, which would otherwise serve a varying part of the allocations
     tracemalloc.start()
     try:
         assert len(engine.fact_tree.ring.indexes(EVERYONE)) == size - 1
