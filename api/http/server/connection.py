@@ -294,7 +294,9 @@ class Connection:
                 await listener.app(scope, exchange.receive, exchange.send)
                 has_returned = True
         finally:
-            scope["extensions"].pop(REPLAY, None)  # a replay refers to the scope, and a cycle would keep a large head
+            # A replay refers to the scope. Through these, a cached one would keep this connection and its TLS state
+            # after it has closed, and any other would form a cycle that keeps a large head.
+            scope["extensions"].clear()
         if not has_returned:
             return await exchange.fail(_text(500, INTERNAL_ERROR))
         if exchange.body_error is not None:

@@ -1,9 +1,11 @@
 """The head cache is only an optimization: without it, every response has the same bytes."""
 
+import gc
 import os
 import random
 import re
 import time
+import weakref
 from functools import partial
 from typing import Final
 
@@ -193,6 +195,19 @@ async def test_large_body_is_replayed_without_a_copy(replays) -> None:
         client = await RawClient.connect(address)
         assert [(await client.fetch("GET", "/large")).body for _ in range(3)] == [large.body] * 3
     assert len(replays) == 2
+
+
+async def test_cached_head_does_not_keep_its_connection(monkeypatch, replays) -> None:
+    """With TLS, a closed connection holds many times the memory of a head."""
+    connections, run = weakref.WeakSet(), connection.Connection.run
+    monkeypatch.setattr(connection.Connection, "run", lambda self: connections.add(self) or run(self))
+    async with serving(make_app(MemoryNode())) as address:
+        for number in 2 * list(range(5)):
+            head = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Number: %d\r\n\r\n" % number
+            assert b"HTTP/1.1 200" in await ask_once(address, head)
+        gc.collect()
+        assert len(replays) == 5
+        assert len(connections) <= 2  # the last may still be closing, and the idle timer may refer to another
 
 
 async def test_path_that_is_valid_only_while_registered_is_not_replayed() -> None:
