@@ -1,8 +1,8 @@
 """Count what a host from the production guide has in memory after ordinary use.
 
 RSS depends on the kernel, the C library and the build of Python, so the check compares two counts instead. The blocks
-of Python's allocator follow the heap, which is mostly code. They miss native code, which is two thirds of what
-`cryptography` costs, so the modules of libraries are counted too. To measure the RSS, run
+of Python's allocator follow the heap, which is mostly code. They miss native code, and hardly show one more
+library, so the modules of libraries are counted too. To measure the RSS, run
 `python -m benchmarks startup --only production`.
 """
 

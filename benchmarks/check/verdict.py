@@ -10,7 +10,7 @@ LOSS_MAX = 0.25
 START_LOSS_MAX = 0.10
 """The limit for startup counts. Startup imports so much that even a library as large as NumPy adds only 15%."""
 MEMORY_LOSS_MAX = 0.05
-"""The limit for memory counts. Loading `cryptography`, which costs 11 MiB, adds about 10% to the modules."""
+"""The limit for memory counts. It is about 4 MiB of heap, or 20 modules of libraries."""
 
 
 @dataclass(frozen=True, slots=True)
