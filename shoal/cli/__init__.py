@@ -11,6 +11,7 @@ from typing import NoReturn
 
 lazy from shoal.cli.root import run
 lazy from shoal.node.process.early_signals import catch_early_signals
+lazy from shoal.node.process.function_annotations import free_annotations_on_import
 
 
 def main() -> NoReturn:
@@ -19,6 +20,7 @@ def main() -> NoReturn:
     try:
         if is_agent:  # before `run` is imported, which takes most of the startup time
             catch_early_signals()
+            free_annotations_on_import()
         gc.disable()  # until `resume_gc`
         run()
     except KeyboardInterrupt:  # the imports take long enough for a Ctrl-C

@@ -23,6 +23,9 @@ def _skip_teardown() -> None:
 if __name__ == "__main__":
     atexit.register(_skip_teardown)  # registered before the imports, so it runs after their exit handlers
     gc.disable()  # imports leave almost no garbage
+    from shoal.node.process.function_annotations import free_annotations_on_import
+
+    free_annotations_on_import()
     from shoal.agent.libraries import import_http_libraries
     from shoal.agent.loading import load_code
     from shoal.cli.root import COMMANDS, run
