@@ -13,28 +13,28 @@ import sys
 from collections.abc import Iterable
 from importlib import machinery
 from types import FunctionType, ModuleType
+from typing import Any
 
 
 class _Loader(machinery.SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         """Run a module, whose decorators can still read the annotations, and then free them."""
         super().exec_module(module)
-        values = list(vars(module).values())
-        _free_annotations(values)
-        for value in values:
-            # `isinstance` would resolve a proxy, such as Quart's `request`.
-            if issubclass(type(value), type) and value.__module__ == module.__name__:
-                _free_annotations(vars(value).values())
+        _free_annotations(vars(module).values(), module.__name__)
 
 
-def _free_annotations(values: Iterable[object]) -> None:
+def _free_annotations(values: Iterable[Any], module: str) -> None:
     for value in values:
-        if type(value) is property:
-            value = value.fget
-        elif type(value) is classmethod or type(value) is staticmethod:
-            value = value.__func__
-        if type(value) is FunctionType:
+        kind = type(value)  # `isinstance` would resolve a proxy, such as Quart's `request`
+        if kind is FunctionType:
             value.__annotate__ = None
+        elif kind is property:
+            _free_annotations((value.fget,), module)
+        elif kind is classmethod or kind is staticmethod:
+            _free_annotations((value.__func__,), module)
+        elif issubclass(kind, type) and value.__module__ == module:
+            # Classes within classes are left out, because one may refer to itself.
+            _free_annotations(vars(value).values(), module="")
 
 
 def free_annotations_on_import() -> None:
