@@ -8,6 +8,7 @@ from importlib.util import module_from_spec, spec_from_file_location
 
 import dns.exception
 import pytest
+from fastapi import Depends, FastAPI
 
 from tests.support import ROOT
 from tests.support.programs import run
@@ -52,6 +53,7 @@ def load(tmp_path_factory):
         (packages / name).mkdir(parents=True)
         (packages / name / "sample.py").write_text(SAMPLE)
     shutil.copy(dns.exception.__file__, packages / "dns")
+    shutil.copytree(ROOT / "shoal/kinship/contrib", packages / "shoal/kinship/contrib")
     done = run(sys.executable, ROOT / "deploy/bytecode.py", "--root", root, packages)
     assert done.returncode == 0, done.stderr
 
@@ -94,3 +96,11 @@ def test_assertion_fails_on_its_own_line(load):
 def test_dns_errors_keep_their_messages(load):
     """An exception of dnspython takes its default message from its docstring."""
     assert str(load("dns/exception.py").FormError()) == str(dns.exception.FormError())
+
+
+def test_fastapi_integration_keeps_the_annotations_that_fastapi_reads(load):
+    """FastAPI would take a parameter without a type, such as `request`, for a required query parameter."""
+    integration = load("shoal/kinship/contrib/fastapi.py")
+    app = FastAPI(dependencies=[Depends(integration.get_cluster), Depends(integration.get_ring())])
+    app.include_router(integration.cluster_router())
+    assert app.openapi()["paths"]["/cluster/members"]["get"].get("parameters") is None
