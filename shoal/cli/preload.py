@@ -35,7 +35,8 @@ if __name__ == "__main__":
     import_http_libraries()
     for location, _ in COMMANDS.values():
         import_module(location.partition(":")[0])
-    load_code(Config.local(consul_http="127.0.0.1:0", dns="127.0.0.1:0"))  # as the nodes of `shoal up`
+    # These are the listeners of `shoal up`. The directory is never opened, but the default one needs a home directory.
+    load_code(Config.local(consul_http="127.0.0.1:0", dns="127.0.0.1:0", data_dir=os.devnull))
     show_command_line([sys.executable, "-m", "shoal.cli.preload"])
     gc.enable()
     if request := serve(socket.socket(fileno=os.dup(0))):

@@ -44,6 +44,10 @@ from shoal.up.child import COMMAND, start_shoal
 for executed_or_forked in (COMMAND, None):
     start_shoal(executed_or_forked, ["version"], sys.stdout, sys.stderr, os.environ).wait(60)
 """
+WITHOUT_USER_DATABASE = """
+import pwd
+pwd.getpwuid = {}.__getitem__
+"""
 
 
 @pytest.fixture
@@ -127,6 +131,19 @@ def test_forked_agents_end_with_their_server(tmp_path: Path, output: IO[bytes]) 
     wait_for_end(process.pid)
     with pytest.raises(OSError, match="Bad file descriptor"):
         server.start(["version"], stdout=output, stderr=output, env={})
+
+
+def test_server_needs_no_home_directory(tmp_path: Path, output: IO[bytes], monkeypatch: pytest.MonkeyPatch) -> None:
+    """A container may run as a user who has neither HOME nor an entry in the user database."""
+    (tmp_path / "sitecustomize.py").write_text(WITHOUT_USER_DATABASE)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.delenv("HOME", raising=False)
+    monkeypatch.delenv("XDG_DATA_HOME", raising=False)
+    server = ForkServer()
+    try:
+        assert server.start(["version"], stdout=output, stderr=output, env=_environ()).wait(END_TIMEOUT_S) == 0
+    finally:
+        server.close()
 
 
 def test_forked_processes_reseed_their_random_generators(output: IO[bytes], monkeypatch: pytest.MonkeyPatch) -> None:
