@@ -31,8 +31,9 @@ from tests.protocol.security.golden import cluster, identities
 from tests.protocol.wire.golden import PACKETS, STREAM
 from tests.protocol.wire.protocol_page import PAGE, shown
 
+IN_OWN_SECTION = "ping with suspects"
 IN_TABLES = [
-    *(("packet", name) for name, (packet, _) in PACKETS.items() if packet.messages),
+    *(("packet", name) for name, (packet, _) in PACKETS.items() if packet.messages and name != IN_OWN_SECTION),
     *(("stream", name) for name in ("stream ping", "stream pong", "sync root", "sync summaries", "sync end")),
 ]
 LIMITS = {
@@ -65,6 +66,10 @@ def test_protocol_page_shows_the_golden_bytes(where: str, name: str) -> None:
     expected = PACKETS[name][1] if where == "packet" else STREAM[name][1]
     rows = [line for line in PAGE.read_text().splitlines() if line.startswith(f"| {name},")]
     assert any(f"`{expected}`" in row for row in rows)
+
+
+def test_protocol_page_shows_a_ping_with_suspects() -> None:
+    assert shown("ping-with-suspects") == bytes.fromhex(PACKETS[IN_OWN_SECTION][1])
 
 
 def test_protocol_page_shows_a_fact_with_its_id_and_mark() -> None:
