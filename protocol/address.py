@@ -4,10 +4,11 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import NamedTuple
+from typing import NamedTuple, Self, override
 
 from shoal.protocol.characters import is_printable
 from shoal.protocol.escape import truncate
+from shoal.protocol.ulid import MemberId
 from shoal.protocol.url_mask import mask_if_url
 
 PORT_MAX = 65_535
@@ -33,6 +34,58 @@ class Address(NamedTuple):
     def packed_host(self) -> bytes:
         """Return the 4 or 16 bytes of the IP address."""
         return ip_address(self.host).packed
+
+    @property
+    def is_dialable(self) -> bool:
+        """Whether other members can connect to it, so that it also tells its member from all others."""
+        return True
+
+    @property
+    def gateways(self) -> tuple[MemberId, ...]:
+        """The members that forward traffic to an address that is not dialable."""
+        return ()
+
+
+class PrivateAddress(Address):
+    """The address of a dial-only member, which is valid only on that member's own network.
+
+    Two devices behind different routers may both have 192.168.1.20:7946, and so may a server. Whoever dialed that
+    address would reach the wrong host, and whoever compared it would take one member for another. A private address
+    therefore equals only an address of the same member, and the transport sends its traffic to the gateways. Code that
+    reads `host` alone must check `is_dialable` itself.
+
+    The gateways are not compared, because a member that changes them has not moved.
+    """
+
+    _owner: MemberId
+    _gateways: tuple[MemberId, ...]
+
+    @classmethod
+    def of(cls, owner: MemberId, local: Address, gateways: tuple[MemberId, ...] = ()) -> Self:
+        """Return the address of a member that has the address `local` on its own network."""
+        address = cls(*local)
+        address._owner = owner
+        address._gateways = gateways
+        return address
+
+    @property
+    @override
+    def is_dialable(self) -> bool:
+        return False
+
+    @property
+    @override
+    def gateways(self) -> tuple[MemberId, ...]:
+        return self._gateways
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, PrivateAddress) and (self._owner, *self) == (other._owner, *other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash((self._owner, *self))
 
 
 class AddressList(Address):

@@ -156,7 +156,7 @@ class NameInquiry:
     ) -> AsyncIterator[tuple[trio.SocketStream, Channel]]:
         hello = self._streams.compose_hello(purpose)
         machine = Initiator(self._identity, self._driver.keyring, hello, random_bytes, peer)
-        stream = await self._streams.connect(address, self._timeout_s)
+        stream = await self._streams.reach(peer, address, self._timeout_s)
         try:
             await stream.send_all(machine.start())
             while machine.channel is None:

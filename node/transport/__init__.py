@@ -4,5 +4,5 @@ Start with `driver`. Datagrams: `udp`, `idle_loop` and `nonce_bytes`. Streams: `
 `contact_refusals`. Diagnosis: `pending_ping`, `path_check` and `key_mismatches`. Addresses: `resolver`, `survey`,
 `address_conflict` and `mdns`.
 
-`http` is the client for outgoing HTTP requests.
+`gateways` reaches the members that can only dial out. `http` is the client for outgoing HTTP requests.
 """

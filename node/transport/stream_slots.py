@@ -16,8 +16,6 @@ from shoal.protocol.ulid import MemberId
 
 PROVEN_MAX = 64
 """Concurrent authenticated streams."""
-STRANGERS_MAX = PROVEN_MAX // 2
-"""Slots guaranteed to non-members."""
 UNPROVEN_MAX = 64
 """Concurrent handshakes. Each takes a few milliseconds."""
 
@@ -25,10 +23,13 @@ UNPROVEN_MAX = 64
 class StreamSlots[T]:
     """Tracks incoming streams and picks the one to evict. The caller closes it."""
 
-    def __init__(self, is_member: Callable[[MemberId], bool], known_s: Callable[[MemberId], float]) -> None:
+    def __init__(
+        self, is_member: Callable[[MemberId], bool], known_s: Callable[[MemberId], float], proven_max: int = PROVEN_MAX
+    ) -> None:
         """`known_s` returns for how long this node has known a member, in seconds."""
         self._is_member = is_member
         self._known_s = known_s
+        self._proven_max = proven_max
         self._unproven: dict[T, None] = {}
         self._proven: dict[T, MemberId] = {}
         """Both have the oldest first."""
@@ -47,7 +48,7 @@ class StreamSlots[T]:
         """Mark a stream as authenticated. Returns the stream to evict, if any, which may be this one."""
         self._unproven.pop(stream, None)
         self._proven[stream] = peer
-        return None if len(self._proven) <= PROVEN_MAX else self._drop(self._find_surplus())
+        return None if len(self._proven) <= self._proven_max else self._drop(self._find_surplus())
 
     def close(self, stream: T) -> None:
         """Remove a stream, if it is held."""
@@ -60,7 +61,7 @@ class StreamSlots[T]:
 
     def _find_surplus(self) -> T:
         strangers = [stream for stream, peer in self._proven.items() if not self._is_member(peer)]
-        if len(strangers) > STRANGERS_MAX:
+        if len(strangers) > self._proven_max // 2:
             return strangers[0]
         counts = Counter(peer for peer in self._proven.values() if self._is_member(peer))
         surplus = max(counts, key=lambda peer: (counts[peer], -self._known_s(peer)))

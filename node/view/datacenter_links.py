@@ -215,7 +215,7 @@ class DatacenterLinks:
         if address is None:
             return False
         try:
-            stream = await self._streams.connect(address, timeout_s)
+            stream = await self._streams.reach(id, address, timeout_s)
         except OSError as error:
             # Firewalls refuse connections too, so a refusal counts only if it is explained.
             return error.errno == errno.ECONNREFUSED and self._may_be_restarting(id)

@@ -39,6 +39,14 @@ def _show_versions(versions: tuple[int, int]) -> str:
     return f"version {lowest}" if lowest == highest else f"versions {lowest} to {highest}"
 
 
+class SpliceOpened(HandshakeFailed):
+    """The first frame is not a hello, but opens one half of a splice (`wire.link`)."""
+
+    def __init__(self, frame: bytes) -> None:
+        super().__init__("the peer asked for a gateway")
+        self.frame = frame
+
+
 class SelfConnection(HandshakeFailed):
     """The other end is this process or, if `mirrored`, an echo service."""
 

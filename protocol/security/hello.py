@@ -4,7 +4,7 @@ clear  "SHOAL" | type, 1 initiator, 2 responder | lowest version | highest versi
        ephemeral X25519 key (32) | nonce (24) | key count | key ids (4 each)
 wraps  for each key id: AEAD(hello key of that cluster key; ad = clear; content key)   48 bytes each
 sealed AEAD(content key; ad = clear; msgpack [id, public key, name, license id, cluster id,
-            host (4 or 16), port, purpose, first incarnation, start])
+            host (4 or 16), port, purpose, first incarnation, start, and true if the sender is dial-only])
 
 refusal in clear  "SHOAL" | type 3 | reason as text
 
@@ -21,7 +21,7 @@ from typing import Any
 
 import msgspec
 
-from shoal.protocol.address import PORT_MAX, Address
+from shoal.protocol.address import PORT_MAX, Address, PrivateAddress
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.purpose import Purpose
 from shoal.protocol.refusal import IN_CLEAR, Refusal
@@ -50,7 +50,7 @@ TYPE_RESPONDER = 2
 TYPE_REFUSAL = 3
 
 HELLO_SIZE_MAX = 1_024
-"""The largest valid hello, with eight keys and the longest name and license id, is 932 bytes."""
+"""The largest valid hello, with eight keys and the longest name and license id, is 933 bytes."""
 
 _WRAP_SIZE = KEY_SIZE + TAG_SIZE
 _CLEAR = struct.Struct(f">5sBBB{KEY_SIZE}s{NONCE_SIZE}sB")
@@ -118,10 +118,11 @@ def encode_hello(
     content_key = entropy(KEY_SIZE)
     clear = _CLEAR.pack(MAGIC, kind, *own.versions, ephemeral, nonce, len(keys)) + b"".join(keys)
     wraps = [seal(content_key, clear, nonce, _hello_key(key)) for key in keys.values()]
+    added = () if own.address.is_dialable else (True,)
     content = pack(
         (
             identity.id, identity.public_key, own.name, own.license_id, cluster_id,
-            own.address.packed_host(), own.address.port, own.purpose or 0, *own.process,
+            own.address.packed_host(), own.address.port, own.purpose or 0, *own.process, *added,
         )
     )  # fmt: skip
     return clear + b"".join(wraps) + seal(content, clear, nonce, content_key)
@@ -214,13 +215,16 @@ def _read_content(value: Any, kind: int, key_id: bytes, version: int) -> PeerHel
     id, public_key, name, license_id, cluster_id, host, port, purpose, begun, start = expect_fields(value, "hello", 10)
     least = 1 if kind == TYPE_INITIATOR else 0
     number = expect_int(purpose, "purpose", max(Purpose) if least else 0, least)
+    id = MemberId(expect_bytes(id, "member id", ULID_SIZE))
+    address = Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1))
+    is_dial_only = any(field is True for field in value[10:11])
     return PeerHello(
-        id=MemberId(expect_bytes(id, "member id", ULID_SIZE)),
+        id=id,
         public_key=expect_bytes(public_key, "public key", PUBLIC_KEY_SIZE),
         name=check_name(name),
         license_id=expect_text(license_id, "license id", LICENSE_ID_LENGTH_MAX),
         cluster_id=ClusterId(expect_bytes(cluster_id, "cluster id", ULID_SIZE)),
-        address=Address(expect_host(host), expect_int(port, "port", PORT_MAX, 1)),
+        address=PrivateAddress.of(id, address) if is_dial_only else address,
         process=Process(expect_int(begun, "first incarnation", INCARNATION_MAX), expect_int(start, "start", U64_MAX)),
         purpose=Purpose(number) if number else None,
         version=version,

@@ -38,3 +38,12 @@ class Opened(NamedTuple):
     introduction: Record | None
     """The sender's verified record, when it introduced itself."""
     newest_key_id: bytes
+
+
+class Unwrapped(NamedTuple):
+    """An authenticated envelope that is not a replay."""
+
+    sender: MemberId
+    target: MemberId
+    datagram: bytes
+    """Sealed for the target."""

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from shoal.node.transport.stream_slots import PROVEN_MAX, STRANGERS_MAX, UNPROVEN_MAX, StreamSlots
+from shoal.node.transport.stream_slots import PROVEN_MAX, UNPROVEN_MAX, StreamSlots
 from shoal.protocol.ulid import MemberId
 
 
@@ -77,4 +77,3 @@ def test_unproven_connections_displace_only_each_other() -> None:
     assert ended == [None] * UNPROVEN_MAX + [1_000, 1_001, 1_002]
     held.close(1_003)
     assert held.open(5_000) is None
-    assert STRANGERS_MAX == HALF

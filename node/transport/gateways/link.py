@@ -1,0 +1,74 @@
+"""One end of a link, and the difference between closing it and exiting.
+
+When a process exits, its kernel closes the link. That is the only sign that stands for a refused connection, which lets
+the failure detector tell a crash from a silent host. A member that gives up a link while it keeps running therefore
+sends a close frame first.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+import trio
+
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.security.channel import Channel
+from shoal.protocol.wire.link import LinkMessage, decode_link_message, encode_link_message
+
+QUEUED_MAX = 256
+"""Messages that wait on one link, about 350 kB. Further ones are dropped, as a router drops datagrams."""
+READ_SIZE = 16_384
+CLOSE_S = 0.1
+"""How long to wait for the kernel to take a close frame."""
+
+BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, OSError, MalformedMessage)
+"""The errors that end a link or a splice, and nothing else."""
+
+
+class Link:
+    """Sends and receives messages on a stream whose handshake is complete. The caller closes the socket."""
+
+    def __init__(self, stream: trio.SocketStream, channel: Channel) -> None:
+        self._stream = stream
+        self._channel = channel
+        self._enqueue, self._queue = trio.open_memory_channel[LinkMessage](QUEUED_MAX)
+        self.scope = trio.CancelScope()
+        """Cancel this to give up the link."""
+        self.heard_at = trio.current_time()
+        """When the last message arrived."""
+        self.has_peer_exited = False
+
+    def send(self, message: LinkMessage) -> None:
+        """Queue a message, or drop it if the link is congested."""
+        with suppress(trio.WouldBlock):
+            self._enqueue.send_nowait(message)
+
+    async def run(self, handle: Callable[[LinkMessage], None]) -> None:
+        """Pass each received message to `handle` until the link breaks or either side gives it up."""
+        with self.scope:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._write)
+                await self._read(handle)
+                self.scope.cancel()
+        with suppress(*BROKEN), trio.move_on_after(CLOSE_S):
+            await self._stream.send_all(self._channel.close())
+
+    async def _write(self) -> None:
+        with suppress(*BROKEN):
+            async for message in self._queue:
+                await self._stream.send_all(self._channel.seal(encode_link_message(message)))
+        self.scope.cancel()
+
+    async def _read(self, handle: Callable[[LinkMessage], None]) -> None:
+        data = b""  # messages may have arrived with the handshake
+        with suppress(*BROKEN):
+            while True:
+                for text in self._channel.receive(data):
+                    self.heard_at = trio.current_time()
+                    if (message := decode_link_message(text)) is not None:
+                        handle(message)
+                if self._channel.closed_by_peer:
+                    return
+                data = bytes(await self._stream.receive_some(READ_SIZE))
+                if not data:
+                    self.has_peer_exited = True
+                    return

@@ -1,0 +1,110 @@
+"""The sender's side: reaches a dial-only member through the gateways that its address names.
+
+A gateway that holds the member's link uses it directly, even before the member's record names that gateway.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+import trio
+
+from shoal.node.transport.driver import Driver
+from shoal.node.transport.gateways.gateway import Gateway, no_route
+from shoal.node.transport.gateways.link import BROKEN
+from shoal.protocol.address import Address
+from shoal.protocol.error import MalformedMessage
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.framing import encode_frame
+from shoal.protocol.wire.link import EXITED, SPLICE_REQUEST, SPLICED
+
+HEAD_START_SHARE = 0.5
+"""How long the first gateway has before the second is asked too, as a fraction of the probe timeout."""
+
+type Connect = Callable[[Address, float], Awaitable[trio.SocketStream]]
+
+
+class Routes:
+    """Sends datagrams and opens streams to the addresses that are not dialable."""
+
+    def __init__(self, driver: Driver, gateway: Gateway, connect: Connect) -> None:
+        self._driver = driver
+        self._context = driver.engine.context
+        self._gateway = gateway
+        self._connect = connect
+        driver.send_through_gateways = self._send
+
+    def _wrap(self, gateway: MemberId, to: MemberId, datagram: bytes | None) -> tuple[bytes, Address] | None:
+        """Return an envelope and where to send it, or None unless the gateway is another member that can be dialed."""
+        context = self._context
+        address, public_key = context.address(gateway), context.public_key(gateway)
+        if gateway == context.own_id or address is None or public_key is None or not address.is_dialable:
+            return None
+        with suppress(MalformedMessage):
+            return self._driver.cipher.wrap(gateway, public_key, to, datagram), address
+        return None
+
+    def _send(self, to: MemberId, address: Address, datagram: bytes) -> None:
+        self._gateway.deliver(to, datagram)
+        for gateway in address.gateways:
+            if (wrapped := self._wrap(gateway, to, datagram)) is not None:
+                self._driver.datagrams.send(*wrapped)
+
+    def _choose(self, to: MemberId, address: Address) -> list[MemberId]:
+        """Return the gateways to ask, in order. Those that are down are a last resort."""
+        own = [self._context.own_id] if self._gateway.serves(to) else []
+        live = list(filter(self._context.membership.is_live, address.gateways))
+        return list(dict.fromkeys((*own, *(live or address.gateways))))
+
+    async def dial(self, to: MemberId, address: Address, timeout_s: float) -> trio.SocketStream:
+        """Open a stream through the first gateway that works.
+
+        Raises:
+            OSError: none does. It is a ConnectionRefusedError if all of them have seen the member exit.
+        """
+        gateways = self._choose(to, address)
+        streams: list[trio.SocketStream] = []
+        witnesses: list[MemberId] = []
+
+        async def attempt(gateway: MemberId, has_failed: trio.Event) -> None:
+            with suppress(*BROKEN):
+                if (stream := await self._request(gateway, to, timeout_s)) is None:
+                    witnesses.append(gateway)
+                else:
+                    streams.append(stream)
+                    nursery.cancel_scope.cancel()
+            has_failed.set()
+
+        try:
+            with trio.move_on_after(timeout_s):
+                async with trio.open_nursery() as nursery:
+                    for gateway in gateways:
+                        nursery.start_soon(attempt, gateway, has_failed := trio.Event())
+                        with trio.move_on_after(HEAD_START_SHARE * self._context.settings.probe_timeout_s):
+                            await has_failed.wait()
+            if streams:
+                return streams.pop(0)
+        finally:
+            for surplus in streams:
+                surplus.socket.close()
+        raise no_route(has_exited=bool(gateways) and len(witnesses) == len(gateways))
+
+    async def _request(self, gateway: MemberId, to: MemberId, timeout_s: float) -> trio.SocketStream | None:
+        """Ask one gateway for a splice. Return None if it has seen the member exit."""
+        if gateway == self._context.own_id:
+            with suppress(ConnectionRefusedError):
+                return await self._gateway.call(to)
+            return None
+        if (wrapped := self._wrap(gateway, to, None)) is None:
+            raise no_route(has_exited=False)
+        envelope, address = wrapped
+        stream = await self._connect(address, timeout_s)
+        reply = b""
+        try:
+            await stream.send_all(encode_frame(SPLICE_REQUEST + envelope))
+            reply = bytes(await stream.receive_some(1))
+        finally:
+            if reply != SPLICED:
+                stream.socket.close()
+        if reply not in (SPLICED, EXITED):
+            raise no_route(has_exited=False)
+        return stream if reply == SPLICED else None

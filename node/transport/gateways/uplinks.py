@@ -1,0 +1,265 @@
+"""The dial-only member's side: chooses two gateways, keeps a link to each, and names them in its record.
+
+    dialing --first pong--> up --quiet--> testing --any message--> up
+       |                     |               |
+       +-- failure           +-- close       +-- silence           the link ends, and a candidate is dialed
+
+After a router has lost its mapping or changed its address, a link is dead without either end knowing. The test's ping
+then draws a reset or gets no response. A frozen gateway is found in the same way.
+
+Two malicious gateways could drop everything, and make this node look failed. So seeds and long-lived peers are
+preferred, and an accusation replaces a gateway. Any member can accuse, so it replaces only the less trusted of the two.
+Otherwise an attacker could push this node from honest gateways to its own.
+"""
+
+import logging
+from collections import OrderedDict
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+from typing import NamedTuple
+
+import trio
+
+from shoal.node.runtime.keepalive import enable_keepalive
+from shoal.node.transport.connection import ConnectionEnded
+from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.transport.gateways.gateway import CALLS_PER_S
+from shoal.node.transport.gateways.link import BROKEN, Link
+from shoal.node.transport.tcp import WATCH_KEEPALIVE, StreamServer
+from shoal.protocol.address import Address
+from shoal.protocol.bounded import back_off, put_bounded
+from shoal.protocol.budget import Budget
+from shoal.protocol.status import Status
+from shoal.protocol.swim.effects import JoinEnded, Refuted
+from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MIN_S
+from shoal.protocol.ulid import MemberId
+from shoal.protocol.wire.framing import encode_frame
+from shoal.protocol.wire.link import SPLICE_ANSWER, LinkKind, LinkMessage
+from shoal.protocol.wire.statement import CAN_FORWARD, GATEWAY_COUNT, Record
+
+QUIET_INTERVALS = 1.2
+"""Probe intervals without a message, after which a link is tested. Acks alone arrive once per interval."""
+RETRY_FIRST_INTERVALS = 0.125
+RETRY_URGENT_INTERVALS = 2
+RETRY_LONGEST_INTERVALS = 30
+"""The time between two attempts at one candidate doubles up to this, or up to the urgent limit without any link."""
+REPLACE_INTERVALS = 10
+"""Probe intervals between two replacements for an accusation."""
+REMEMBERED_MAX = 1_024
+"""Seeds, and candidates whose attempts have failed."""
+
+_log = logging.getLogger("shoal.gateway")
+
+
+@dataclass(slots=True)
+class _Uplink:
+    link: Link
+    is_doubted: bool = False
+    """Whether to replace it, because this node was accused. It stays up until that has succeeded."""
+
+
+class _Retry(NamedTuple):
+    dialed_at: float
+    failures: int
+
+
+class Uplinks:
+    """This node's links to its gateways."""
+
+    def __init__(self, driver: Driver, streams: StreamServer) -> None:
+        self._driver = driver
+        self._context = driver.engine.context
+        self._settings = self._context.settings
+        self._streams = streams
+        self._links: dict[MemberId, _Uplink] = {}
+        """Those that are up, oldest first."""
+        self._dialing: dict[MemberId, float] = {}
+        """When each running attempt began."""
+        self._retries: OrderedDict[MemberId, _Retry] = OrderedDict()
+        self._seeds: OrderedDict[MemberId, None] = OrderedDict()
+        self._replacements = Budget(REPLACE_INTERVALS * self._settings.probe_interval_s, 1)
+        self._calls = Budget(1 / CALLS_PER_S, CALLS_PER_S)
+        self._wake = trio.Event()
+        if not driver.engine.local.profile.address.is_dialable:
+            driver.subscribe(self._on_members_changed, MembersChanged)
+            driver.subscribe(self._on_join_ended, JoinEnded)
+            driver.subscribe(self._on_refuted, Refuted)
+
+    @property
+    def gateways(self) -> list[MemberId]:
+        """The members to which a link is up."""
+        return list(self._links)
+
+    def _on_members_changed(self, _: MembersChanged) -> None:
+        for id, uplink in self._links.items():
+            if self._context.membership.revocations.is_revoked(id):
+                uplink.link.scope.cancel()
+        self._wake.set()
+
+    def _on_join_ended(self, ended: JoinEnded) -> None:
+        if ended.peer is not None:
+            put_bounded(self._seeds, ended.peer, None, REMEMBERED_MAX)
+
+    def _on_refuted(self, _: Refuted) -> None:
+        sound = self._sound_links()
+        if len(sound) == GATEWAY_COUNT and self._replacements.take(self._driver.now):
+            least_trusted = min(reversed(sound), key=self._is_trusted)  # of equals, the newest
+            self._links[least_trusted].is_doubted = True
+            self._wake.set()
+
+    # --- choosing -------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Keep two links until canceled."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                self._wake = trio.Event()
+                with trio.move_on_at(self._dial_candidates(nursery)):
+                    await self._wake.wait()
+
+    def _sound_links(self) -> list[MemberId]:
+        """Return the gateways that need no replacement. One that is down for the others cannot forward to this node."""
+        membership = self._context.membership
+        is_alone = membership.live_count <= 1
+        return [id for id, one in self._links.items() if not one.is_doubted and (is_alone or membership.is_live(id))]
+
+    def _dial_candidates(self, nursery: trio.Nursery) -> float:
+        """Dial as many members as links are missing. Return when to look again, unless something changes before."""
+        now = self._driver.now
+        missing = GATEWAY_COUNT - len(self._sound_links())
+        if missing <= 0 or self._context.standing.has_left:
+            return inf
+        # A frozen member accepts the connection and never finishes the handshake, so a slow attempt holds no slot.
+        slots_held_until = [at + self._settings.probe_timeout_s for at in self._dialing.values()]
+        slots_held_until = [at for at in slots_held_until if at > now]
+        due_at = inf
+        for record in sorted(self._candidates(), key=self._rank):
+            if len(slots_held_until) >= missing:
+                break
+            if (retry_at := self._retry_at(record.id)) > now:
+                due_at = min(due_at, retry_at)
+                continue
+            self._dialing[record.id] = now
+            slots_held_until.append(now + self._settings.probe_timeout_s)
+            nursery.start_soon(self._hold, record, nursery)
+        return min((due_at, *slots_held_until))
+
+    def _candidates(self) -> list[Record]:
+        """Return the live members that can be gateways. A node without any link also tries those that seem down."""
+        membership = self._context.membership
+        members = [one for one in membership if one.is_live or (not self._links and one.status is Status.FAILED)]
+        members += [entry.member for entry in membership.remembered if entry.status is not Status.LEFT]
+        taken = {*self._links, *self._dialing}
+        records = (one.record for one in members if one.id not in taken)
+        capable = (one for one in records if one.capabilities & CAN_FORWARD and one.address.is_dialable)
+        return [one for one in capable if not membership.revocations.is_revoked(one.id)]
+
+    def _rank(self, record: Record) -> tuple[object, ...]:
+        """Return a sort key that puts the best candidate first."""
+        id = record.id
+        context = self._context
+        return (
+            not context.membership.is_available(id),
+            self._retries[id].failures if id in self._retries else 0,
+            not self._is_trusted(id),
+            id not in self._driver.engine.local.profile.address.gateways,
+            record.is_ephemeral,
+            context.datacenters.is_remote(id),
+            context.rng.random(),
+        )
+
+    def _is_trusted(self, id: MemberId) -> bool:
+        """Return whether a member is a seed or a long-lived peer, and so unlikely to be a fake identity."""
+        known_s = self._context.member_s(self._driver.now, id) or 0.0
+        return id in self._seeds or known_s >= LONG_LIVED_MIN_S
+
+    def _retry_at(self, id: MemberId) -> float:
+        if (retry := self._retries.get(id)) is None:
+            return -inf
+        longest = RETRY_LONGEST_INTERVALS if self._links else RETRY_URGENT_INTERVALS
+        intervals = back_off(RETRY_FIRST_INTERVALS, longest, retry.failures)
+        return retry.dialed_at + intervals * self._settings.probe_interval_s
+
+    # --- one link -------------------------------------------------------------------------------
+
+    async def _hold(self, gateway: Record, nursery: trio.Nursery) -> None:
+        """Dial a candidate, and keep the link for as long as it works."""
+        id = gateway.id
+        dialed_at = self._dialing[id]
+        with suppress(*BROKEN, ConnectionEnded):
+            # A new attempt ends an outage sooner than the kernel's backoff would.
+            stream = await self._streams.connect(gateway.address, self._settings.probe_interval_s)
+            with stream.socket:
+                link = Link(stream, await self._streams.open_link(stream, id))
+                await self._serve(gateway, link, nursery)
+
+        self._dialing.pop(id, None)
+        uplink = self._links.pop(id, None)
+        if uplink is not None:
+            _log.info("the link to the gateway %s has ended", self._driver.names.describe(id))
+        # A gateway that ends each link at once must not be dialed in a loop.
+        has_lasted = self._driver.now - dialed_at > RETRY_URGENT_INTERVALS * self._settings.probe_interval_s
+        retry = self._retries.pop(id, _Retry(dialed_at, 0))
+        has_worked = uplink is not None and has_lasted and not uplink.is_doubted
+        if not has_worked:
+            put_bounded(self._retries, id, _Retry(dialed_at, retry.failures + 1), REMEMBERED_MAX)
+        self._wake.set()
+
+    async def _serve(self, gateway: Record, link: Link, nursery: trio.Nursery) -> None:
+        def handle(message: LinkMessage) -> None:
+            if message.kind is LinkKind.DATAGRAM:
+                self._driver.handle_datagram(message.data, is_forwarded=True)
+            elif message.kind is LinkKind.CALL and self._calls.take(self._driver.now, gateway.id):
+                nursery.start_soon(self._answer, gateway.address, message.data)
+            elif message.kind is LinkKind.PONG and self._dialing.pop(gateway.id, None) is not None:
+                self._add(gateway.id, link)
+
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(self._test_when_quiet, link)
+            await link.run(handle)
+            tasks.cancel_scope.cancel()
+
+    async def _test_when_quiet(self, link: Link) -> None:
+        """Ping the gateway at first and whenever the link is quiet, and give the link up unless something arrives."""
+        interval_s = self._settings.probe_interval_s
+        while not self._context.standing.has_left:
+            heard_at = link.heard_at
+            link.send(LinkMessage(LinkKind.PING))
+            await trio.sleep(interval_s)
+            if link.heard_at == heard_at:
+                break
+            while (quiet_at := link.heard_at + QUIET_INTERVALS * interval_s) > trio.current_time():  # noqa: ASYNC110
+                await trio.sleep_until(quiet_at)
+        link.scope.cancel()
+
+    def _add(self, id: MemberId, link: Link) -> None:
+        """Count on a link that the gateway has confirmed, and name the gateway in this node's record."""
+        was_cut_off = not self._links
+        self._links[id] = _Uplink(link)
+        self._wake.set()
+        sound = self._sound_links()
+        working = [one for one, uplink in self._links.items() if not uplink.link.scope.cancel_called]
+        ranked = sorted(working, key=lambda one: one not in sound)
+        for surplus in ranked[GATEWAY_COUNT:]:
+            self._links[surplus].link.scope.cancel()
+        if id not in ranked[:GATEWAY_COUNT]:  # another attempt was faster
+            return
+        _log.info("linked to the gateway %s", self._driver.names.describe(id))
+
+        # A gateway whose link has ended stays in the record until another takes its place. A node that was cut off may
+        # have been accused without hearing of it, and a new record refutes that.
+        engine = self._driver.engine
+        named = engine.local.profile.address.gateways
+        if (was_cut_off or id not in named) and not engine.standing.has_left:
+            gateways = tuple(dict.fromkeys((*ranked, *named)))[:GATEWAY_COUNT]
+            self._driver.perform(engine.set_gateways(self._driver.now, gateways))
+
+    async def _answer(self, gateway: Address, ticket: bytes) -> None:
+        """Dial back for a call, and serve the connection as if the caller had opened it."""
+        with suppress(*BROKEN):
+            stream = await self._streams.connect(gateway, self._settings.probe_interval_s)
+            with stream.socket:
+                enable_keepalive(stream, WATCH_KEEPALIVE)
+                await stream.send_all(encode_frame(SPLICE_ANSWER + ticket))
+                await self._streams.accept(stream)
