@@ -42,6 +42,8 @@ class Cluster:
         self, network: Network, nursery: trio.Nursery, directory: Path, rng: Random, settings: dict[str, Any]
     ) -> None:
         self.links = network.links
+        self.strays = network.strays
+        """Counts what was sent to the private address of a machine behind NAT, by sender's name and address."""
         self.machines: list[Machine] = []
         self.contained_errors: list[tuple[str, BaseException]] = []
         """The errors that nodes have contained, with their parts. Any that the script leaves here fail the run."""
@@ -72,9 +74,10 @@ class Cluster:
         return self.machines[-1]
 
     async def add(self, join: Iterable[Machine] | None = None, **settings: Any) -> Machine:
-        """Create and start a machine. By default, the running ones are the seeds of its first start."""
+        """Create and start a machine. By default, the running ones that can be dialed seed its first start."""
         machine = self.create(**settings)
-        await machine.start(self.running if join is None else join)
+        dialable = [one for one in self.running if not one.is_behind_nat]
+        await machine.start(dialable if join is None else join)
         return machine
 
     async def until(self, condition: Callable[[], object], timeout_s: float = TIMEOUT_S) -> float:

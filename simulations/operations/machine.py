@@ -31,6 +31,7 @@ from shoal.simulations.operations.handlers import ProcessHandlers
 from shoal.simulations.operations.host import VirtualHost
 from shoal.simulations.operations.loop import Pause
 from shoal.simulations.operations.network import Interface, Network
+from shoal.simulations.operations.router import PRIVATE_ADDRESS, Router
 
 SHARED_SERVICE = "web"
 CHANGING_SERVICE = "app"
@@ -81,6 +82,8 @@ class _Process:
 class Machine:
     """A machine with a disk, an address and at most one node. `Cluster.add` creates one.
 
+    A machine that is created with `dial_only` is behind NAT.
+
     Attributes:
         settings: The arguments of `Config` for the next start.
         services: The services that are registered at the first start.
@@ -123,11 +126,29 @@ class Machine:
         self._skipped_s = 0.0
         self._process: _Process | None = None
         network.interfaces.append(self.interface)
+        if settings.get("dial_only"):
+            self.put_behind_nat()
 
     @property
     def address(self) -> str:
         """The IP address on the default route."""
         return self.addresses[0]
+
+    @property
+    def public_address(self) -> str:
+        """The IP address that its peers see, which is the router's if there is one."""
+        return self.interface.public_addresses[0]
+
+    @property
+    def is_behind_nat(self) -> bool:
+        """Whether a router hides it, so that nobody can dial it."""
+        return self.interface.router is not None
+
+    @property
+    def _router(self) -> Router:
+        if self.interface.router is None:
+            raise RuntimeError(f"{self.name} is not behind NAT")
+        return self.interface.router
 
     @property
     def is_running(self) -> bool:
@@ -330,8 +351,23 @@ class Machine:
             self.host.clock_offset_s += seconds
 
     def renumber(self, address: str = "") -> None:
-        """Move to another address, by default an unused one. The node may be running."""
+        """Move to another address, by default an unused one. The node may be running. Behind NAT, it is private."""
         self.addresses[:] = [address or self._network.new_address()]
+        if self.is_behind_nat:
+            self._network.private_addresses.add(self.address)
+
+    def put_behind_nat(self, private_address: str = PRIVATE_ADDRESS) -> None:
+        """Put a stopped machine behind a router of its own, which takes over its address. `settings` do not change."""
+        self.interface.router = Router(self.public_address)
+        self.renumber(private_address)
+
+    def lose_mappings(self, *, is_silent: bool = False) -> None:
+        """Make its router forget all connections. The next segment of each draws a reset, or else vanishes."""
+        self._router.forget(is_silent=is_silent)
+
+    def change_public_address(self, *, is_silent: bool = False) -> None:
+        """Give its router an unused address. `is_silent` drops the machine's segments on old connections too."""
+        self._router.renumber(self._network.new_address(), is_silent=is_silent)
 
     def add_sidecar(self) -> None:
         """Put a proxy in front of the node. While the node is down, it accepts each connection and then closes it."""

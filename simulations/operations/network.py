@@ -1,6 +1,7 @@
 """Routes packets between the machines' interfaces, with a random delay."""
 
 import heapq
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from itertools import count
@@ -11,6 +12,7 @@ from typing import Any
 import trio
 
 from shoal.simulations.operations.links import Links, Transport
+from shoal.simulations.operations.router import Router
 
 SUBNET = "10.0.0."
 """Other addresses are not routed, so they can stand for a VPN's."""
@@ -41,6 +43,13 @@ class Interface:
     """By destination address. Any other path has the network's latency."""
     bytes_sent: int = 0
     """Payload over both transports, without retransmissions."""
+    router: Router | None = None
+    """The masquerading router that hides it, if any."""
+
+    @property
+    def public_addresses(self) -> list[str]:
+        """The addresses that its peers see."""
+        return self.addresses if self.router is None else [self.router.address]
 
 
 class Network:
@@ -49,6 +58,10 @@ class Network:
     def __init__(self, rng: Random, latency_s: float) -> None:
         self.links = Links()
         self.interfaces: list[Interface] = []
+        self.private_addresses: set[str] = set()
+        """Those that a machine behind a router has ever had."""
+        self.strays: Counter[tuple[str, str]] = Counter()
+        """Datagrams and connection attempts to an address that is only a private one, by sender's name and address."""
         self._rng = rng
         self._latency_s = latency_s
         self._due: list[tuple[float, int, Callable[[], None]]] = []
@@ -62,14 +75,22 @@ class Network:
         """Return an address that no machine has had."""
         return f"{SUBNET}{next(self._hosts)}"
 
-    def route(self, source: Interface, address: str, transport: Transport) -> Interface | None:
-        """Return the interface that a packet would reach now, or None if it would be lost."""
+    def route(
+        self, source: Interface, address: str, transport: Transport, *, is_reply: bool = False
+    ) -> Interface | None:
+        """Return the interface that a packet would reach now, or None if it is lost. Only replies pass a router."""
+        if address in self.private_addresses and not any(address in one.public_addresses for one in self.interfaces):
+            self.strays[source.name, address] += 1
+        if source.router is not None and address in source.addresses:  # it never leaves the machine
+            return source if source.is_up else None
         if self.links.loss and self._rng.random() < self.links.loss:
             return None
         path = source.paths.get(address)
         if path is not None and path.loss and self._rng.random() < path.loss:
             return None
         target = self._find(address) if source.is_up and address.startswith(SUBNET) else None
+        if target and target.router is not None and not is_reply:
+            return None
         inbound_loss = self.links.inbound_loss.get(target.name) if target and target is not source else None
         if inbound_loss and self._rng.random() < inbound_loss:
             return None
@@ -77,10 +98,10 @@ class Network:
 
     def _find(self, address: str) -> Interface | None:
         last = self._owners.get(address)
-        if last is not None and last.is_up and address in last.addresses:
+        if last is not None and last.is_up and address in last.public_addresses:
             return last
         for interface in self.interfaces:
-            if interface.is_up and address in interface.addresses:
+            if interface.is_up and address in interface.public_addresses:
                 self._owners[address] = interface
                 return interface
         return None

@@ -16,6 +16,7 @@ import trio
 
 from shoal.simulations.operations.links import Transport
 from shoal.simulations.operations.network import SUBNET, Interface, Network
+from shoal.simulations.operations.router import Fate, Mapping
 
 WILDCARD = "0.0.0.0"
 QUEUED_MAX = 4_096
@@ -149,6 +150,8 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
         super().__init__(network, interface, opened)
         self._backlog: deque[TcpSocket] = deque()
         self._peer: TcpSocket | None = None
+        self._mapping: Mapping | None = None
+        """Set if this end has opened the connection through a router."""
         self._unsent: list[bytes] = []
         self._received = bytearray()
         self._has_fin = self._is_reset = False
@@ -175,6 +178,8 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
         if listener is None and not target.has_sidecar:
             raise _error(errno.ECONNREFUSED)
         self._address = (_source_address(self._interface, address[0]), SOURCE_PORT)
+        if self._interface.router is not None and target is not self._interface:
+            self._mapping = self._interface.router.mapping
         self._peer = accepted = TcpSocket(network, target, listener._opened if listener else {})
         accepted._peer, accepted._address = self, address
         if listener is None:  # the proxy finds no process to forward to
@@ -186,7 +191,8 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
     def getpeername(self) -> tuple[str, int]:
         if self._peer is None:
             raise _error(errno.ENOTCONN)
-        return self._peer._address
+        mapping = self._peer._mapping
+        return self._peer._address if mapping is None else (mapping.address, SOURCE_PORT)
 
     async def send(self, data: Any, _flags: int = 0, /) -> int:
         await trio.lowlevel.checkpoint()
@@ -229,19 +235,28 @@ class TcpSocket(VirtualSocket, trio.socket.SocketType):
     def _transmit(self, retry_s: float = RETRANSMIT_S) -> None:
         peer = self._peer
         assert peer is not None
-        target = self._network.route(self._interface, peer._address[0], "tcp")
-        if target is None or self._address[0] not in self._interface.addresses:
+        target = self._network.route(self._interface, self.getpeername()[0], "tcp", is_reply=peer._mapping is not None)
+        fate = self._fate_at_router(peer)
+        if target is None or fate is Fate.VANISHES or self._address[0] not in self._interface.addresses:
             if self._interface.is_up and (self.is_open or retry_s < RETRANSMIT_MAX_S):
                 self._network.call_later(retry_s, partial(self._transmit, min(2 * retry_s, RETRANSMIT_MAX_S)))
             return
-        if target is peer._interface and peer.is_open:
+        if fate is Fate.PASSES and target is peer._interface and peer.is_open:
             peer._received += b"".join(self._unsent)
             peer._has_fin |= FIN in self._unsent
             peer._readers.unpark_all()
-        elif not peer._unsent:  # a reset never overtakes data
+        elif fate is Fate.DRAWS_RESET or not peer._unsent:  # a reset never overtakes data
             self._is_reset = True
             self._readers.unpark_all()
         self._unsent.clear()
+
+    def _fate_at_router(self, peer: TcpSocket) -> Fate:
+        if self._mapping is not None:
+            return self._mapping.outbound
+        if peer._mapping is None:
+            return Fate.PASSES
+        has_moved = peer._address[0] not in peer._interface.addresses
+        return Fate.VANISHES if has_moved else peer._mapping.inbound
 
 
 def _source_address(interface: Interface, destination: str) -> str:
