@@ -2,9 +2,10 @@
 
 When a process exits, its kernel closes the link. That is the only sign that stands for a refused connection, which lets
 the failure detector tell a crash from a silent host. A member that gives up a link while it keeps running therefore
-sends a close frame first.
+sends a close frame first. A reset is no sign of an exit, because a router that has lost its mapping sends one too.
 """
 
+import socket
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -35,7 +36,13 @@ class Link:
         """Cancel this to give up the link."""
         self.heard_at = trio.current_time()
         """When the last message arrived."""
-        self.has_peer_exited = False
+        self._has_read_eof = False
+        self._was_reset = False
+
+    @property
+    def has_peer_exited(self) -> bool:
+        """Whether the link has ended with a FIN and without a close frame."""
+        return self._has_read_eof and not self._was_reset
 
     def send(self, message: LinkMessage) -> None:
         """Queue a message, or drop it if the link is congested."""
@@ -44,19 +51,27 @@ class Link:
 
     async def run(self, handle: Callable[[LinkMessage], None]) -> None:
         """Pass each received message to `handle` until the link breaks or either side gives it up."""
-        with self.scope:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._write)
-                await self._read(handle)
-                self.scope.cancel()
-        with suppress(*BROKEN), trio.move_on_after(CLOSE_S):
-            await self._stream.send_all(self._channel.close())
+        try:
+            with self.scope:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._write)
+                    await self._read(handle)
+                    self.scope.cancel()
+            with suppress(*BROKEN), trio.move_on_after(CLOSE_S):
+                await self._stream.send_all(self._channel.close())
+        finally:
+            # If this node is ending, a close would send a reset in place of the FIN whenever a datagram is unread.
+            with suppress(OSError):
+                self._stream.socket.shutdown(socket.SHUT_WR)
 
     async def _write(self) -> None:
-        with suppress(*BROKEN):
+        try:
             async for message in self._queue:
                 await self._stream.send_all(self._channel.seal(encode_link_message(message)))
-        self.scope.cancel()
+        except BROKEN as error:
+            # The kernel reports a reset or a timeout only once, so the reader now gets an EOF, and ends the link. A
+            # broken pipe means that the reader has had the error, or that a FIN came first.
+            self._was_reset = not isinstance(error.__cause__, BrokenPipeError)
 
     async def _read(self, handle: Callable[[LinkMessage], None]) -> None:
         data = b""  # messages may have arrived with the handshake
@@ -70,5 +85,5 @@ class Link:
                     return
                 data = bytes(await self._stream.receive_some(READ_SIZE))
                 if not data:
-                    self.has_peer_exited = True
+                    self._has_read_eof = True
                     return

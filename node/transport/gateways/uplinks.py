@@ -122,7 +122,8 @@ class Uplinks:
         """Return the gateways that need no replacement. One that is down for the others cannot forward to this node."""
         membership = self._context.membership
         is_alone = membership.live_count <= 1
-        return [id for id, one in self._links.items() if not one.is_doubted and (is_alone or membership.is_live(id))]
+        down = () if is_alone else [id for id in self._links if (one := membership.get(id)) and not one.is_live]
+        return [id for id, uplink in self._links.items() if not uplink.is_doubted and id not in down]
 
     def _dial_candidates(self, nursery: trio.Nursery) -> float:
         """Dial as many members as links are missing. Return when to look again, unless something changes before."""
@@ -187,7 +188,7 @@ class Uplinks:
         """Dial a candidate, and keep the link for as long as it works."""
         id = gateway.id
         dialed_at = self._dialing[id]
-        with suppress(*BROKEN, ConnectionEnded):
+        with self._driver.supervisor.contain(__name__), suppress(*BROKEN, ConnectionEnded):
             # A new attempt ends an outage sooner than the kernel's backoff would.
             stream = await self._streams.connect(gateway.address, self._settings.probe_interval_s)
             with stream.socket:
