@@ -4,6 +4,7 @@ import os
 import sqlite3
 import time
 from contextlib import closing, contextmanager
+from itertools import pairwise
 
 import pytest
 import trio
@@ -13,6 +14,7 @@ from shoal.node.config.parse import ConfigError
 from shoal.node.journal import journal as module
 from shoal.node.journal.entry import ADMIN, BUDGETS, CHECK, MEMBER, ROUTINE, Entry, Observation, Search
 from shoal.node.runtime.host import Host
+from shoal.simulations.operations import simulate
 from tests.node.journal.harness import MIB, add, read, start
 from tests.support.polling import until
 
@@ -171,6 +173,43 @@ async def test_an_idle_node_marks_the_file_without_writing_and_records_its_stop(
     journal = start(path)
     assert await read(journal, "member") == ["last"]
     assert any("shutdown" in text for text in await read(journal, "agent", "text"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("profile", "period_s"), [("lan", 10), ("wan", 60)])
+def test_an_idle_node_marks_the_file_as_often_as_its_crash_entry_says(profile, period_s):
+    async def script(cluster):
+        (machine,) = cluster.machines
+        await trio.sleep(400)  # until the entries of the start have left the spool
+        marks = set()
+        for _ in range(24):
+            await trio.sleep(5)
+            marks.add((machine.data_dir / "journal.db").stat().st_mtime)
+        assert {round(later - earlier) for earlier, later in pairwise(sorted(marks))} == {period_s}
+
+        crashed_at = machine.host.wall_time()
+        await machine.reboot(down_s=100)
+        page = await machine.node.history.search(Search(["agent"], 9))
+        (down,) = (entry for entry in page.entries if entry["event"] == "agent-down")
+        assert 0 <= crashed_at - down["at"] <= period_s
+        assert f"within {period_s} s" in down["text"]
+
+    simulate(script, nodes=1, profile=profile)
+
+
+@pytest.mark.slow
+def test_rare_marks_do_not_hide_a_short_suspension():
+    async def script(cluster):
+        (machine,) = cluster.machines
+        await trio.sleep(20)
+        await machine.pause()
+        await trio.sleep(35)
+        machine.resume()
+        await trio.sleep(130)
+        (down,) = (entry for entry in await machine.journal("kind=agent") if entry["event"] == "agent-down")
+        assert "suspended" in down["text"]
+
+    simulate(script, nodes=1, profile="wan")
 
 
 @pytest.mark.slow
