@@ -19,6 +19,7 @@ COMMANDS = {
     "discovery": ("shoal.benchmarks.discovery.command:command", "Measure changes to the catalog, and loading it."),
     "restart": ("shoal.benchmarks.restart.command:command", "Count the lookups that fail while agents restart."),
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
+    "device": ("shoal.benchmarks.device:command", "Measure the memory, traffic and disk writes of an idle device."),
     "journal": ("shoal.benchmarks.journal:command", "Measure searches of a full journal."),
     "status": ("shoal.benchmarks.status:command", "Measure how long `shoal status` takes in a real cluster."),
     "startup": ("shoal.benchmarks.startup:command", "Compare startup and HTTP costs with the previous release."),

@@ -112,6 +112,13 @@ def read_sent(pid: int) -> Carried:
     return Carried(packet_count, byte_count - ETHERNET_HEADER_SIZE * packet_count)
 
 
+def read_received(pid: int) -> Carried:
+    """Like `read_sent`, for the other direction."""
+    counts = (PROC / str(pid) / "net" / "dev").read_text().partition(" eth0:")[2].split()
+    byte_count, packet_count = map(int, counts[:2])
+    return Carried(packet_count, byte_count - ETHERNET_HEADER_SIZE * packet_count)
+
+
 def read_bound_ports(pid: int) -> set[int]:
     """Return the UDP ports that are bound in a process's network, over IPv4 or IPv6.
 
