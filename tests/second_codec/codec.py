@@ -203,6 +203,8 @@ TYPES["blocks"] = _bytes(0, 66_000)
 TYPES["outcomes"] = _bytes(0, 32)
 TYPES["filler"] = _bytes(0, 1400)
 TYPES["bitmap"] = _bytes(0, 1400)
+TYPES["datagram"] = _bytes(0, 1400)
+TYPES["gateways"] = _bytes(0, 32, each=16)
 TYPES["packet"] = _bytes(0, 60_000)
 TYPES["b8"] = _bytes(8, 8)
 TYPES["piece"] = _bytes(0, 1000)
@@ -259,15 +261,21 @@ STREAM: Final[Table] = {
     25: ("keyring offer", fields("changes:[change]32")),
     34: ("tunnel packet", fields("packet:packet")),
 }
+LINK: Final[Table] = {
+    1: ("link ping", fields("")),
+    2: ("link pong", fields("")),
+    3: ("link datagram", fields("datagram:datagram")),
+    4: ("link call", fields("ticket:b16")),
+}
 STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or owner
     1: (
         "record",
         fields(
             "id:b16 public_key:b32 name:name host:host port:port incarnation:version left:flag rise:version start:u64 "
             "twin:u64 versions:versions software:software license:license display_name:display tags:tags "
-            "capabilities:u64 stop_grace:u64 fact_version:u64",
-            defaults={"capabilities": 0, "stop_grace": 0, "fact_version": 0},
-            hints=("fact_version",),
+            "capabilities:u64 stop_grace:u64 fact_version:u64 gateways:gateways",
+            defaults={"capabilities": 0, "stop_grace": 0, "fact_version": 0, "gateways": None},
+            hints=("fact_version", "gateways"),
         ),
     ),
     2: (
@@ -292,7 +300,9 @@ STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or o
 }
 HELLO: Final = fields(
     "id:b16 public_key:b32 name:name license:license cluster:b16 host:host port:port purpose:u8 incarnation:version "
-    "start:u64"
+    "start:u64 dial_only:flag",
+    defaults={"dial_only": False},
+    hints=("dial_only",),
 )
 
 
@@ -302,7 +312,8 @@ def read_message(table: Table, value: Any) -> tuple[str, dict[str, Any]]:
     if value[0] in table:
         name, schema = table[value[0]]
         return name, read(schema, value[1:])
-    require(26 <= value[0] <= 255 or (table is PACKET and value[0] == 10), "a kind of message out of place")
+    lowest = 0 if table is LINK else 26
+    require(lowest <= value[0] <= 255 or (table is PACKET and value[0] == 10), "a kind of message out of place")
     return "unknown", {"kind": value[0]}
 
 

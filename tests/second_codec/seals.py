@@ -131,6 +131,22 @@ def open_datagram(cluster: Cluster, sender: Identity | None, receiver: Identity,
     return found | {"newest_key": plain[:4], "payload": plain[4:]}
 
 
+def seal_envelope(cluster: Cluster, sender: Identity, gateway: Identity, target: bytes, content: bytes) -> bytes:
+    """Return an envelope that asks a gateway for the target."""
+    front = b"\xd1\3" + key_id(cluster.key) + target
+    return front + lock(pair_key(cluster, sender, gateway), content[22:46], front + content, b"") + content
+
+
+def open_envelope(cluster: Cluster, sender: Identity, gateway: Identity, raw: bytes) -> tuple[bytes, bytes]:
+    """Return the target and the content of an envelope whose tag is right."""
+    front, tag, content = raw[:22], raw[22:38], raw[38:]
+    require(front[:6] == b"\xd1\3" + key_id(cluster.key), "no envelope under this cluster key")
+    require(len(content) == 46 or 66 <= len(content) <= 1400, "neither a request for a splice nor a datagram")
+    require(content[6:22] == sender.id, "another sender")
+    unlock(pair_key(cluster, sender, gateway), content[22:46], front + content, tag)
+    return front[6:], content
+
+
 # Streams
 
 
@@ -167,6 +183,16 @@ def read_hello(cluster: Cluster, raw: bytes) -> dict[str, Any]:
     content_key = unlock(digest(32, "shoal-hello-1", key=cluster.key), nonce, clear, frame[place : place + 48])
     content = read(HELLO, unpack(unlock(content_key, nonce, clear, frame[end + 48 * count :])))
     return {"kind": frame[5], "versions": (frame[6], frame[7]), "ephemeral": frame[8:40], "content": content}
+
+
+def splice_request(cluster: Cluster, dialer: Identity, gateway: Identity, target: bytes, nonce: bytes) -> bytes:
+    """Return the frame that asks a gateway for a splice."""
+    return to_frame(b"SHOAL\4" + seal_envelope(cluster, dialer, gateway, target, bytes(6) + dialer.id + nonce))
+
+
+def splice_answer(ticket: bytes) -> bytes:
+    """Return the frame that answers a call."""
+    return to_frame(b"SHOAL\5" + ticket)
 
 
 def transcript(initiator_hello: bytes, responder_hello: bytes) -> bytes:

@@ -18,7 +18,7 @@ from tests.support import ROOT
 from tests.support.effort import examples
 
 from . import codec, seals
-from .codec import PACKET, STREAM, RefusedError
+from .codec import LINK, PACKET, STREAM, RefusedError
 from .seals import Cluster, Identity
 
 PAGE: Final = (ROOT / "docs/protocol.md").read_text()
@@ -35,6 +35,7 @@ TIME: Final = 1_700_000_000_000
 COUNTING: Final = bytes(range(256))
 ALICE: Final = seals.identity(COUNTING[:32], TIME)
 BOB: Final = seals.identity(COUNTING[32:64], TIME)
+CAROL: Final = seals.identity(COUNTING[96:128], TIME)
 CLUSTER: Final = Cluster(TIME.to_bytes(6) + COUNTING[:10], COUNTING[10:42])
 LATER_KEY: Final = COUNTING[0x40:0x60]
 NODE: Final = COUNTING[:16]
@@ -89,6 +90,10 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
         ],
     },
     "sync end": {},
+    "link ping": {},
+    "link pong": {},
+    "link datagram": {"datagram": b"hi"},
+    "link call": {"ticket": COUNTING[:16]},
 }
 CLAIM: Final = {"raw": HEX["accusation"], "age": 3}
 WITHOUT_EXAMPLE: Final[dict[str, dict[str, Any]]] = {
@@ -287,6 +292,35 @@ def _frames() -> None:
         assert seals.seal_frame(key, counter, kind, content) == HEX[example]
 
 
+@shows("dial-only-record", "link-hello")
+def _dial_only_member() -> None:
+    carol = {"id": CAROL.id, "name": "carol", "host": bytes([192, 168, 1, 20]), "port": 7946}
+    alice = codec.read_statement(HEX["record"], CLUSTER.id)[1]
+    record = alice | carol | {"public_key": CAROL.public_key, "capabilities": 196608, "gateways": ALICE.id + BOB.id}
+    assert codec.read_statement(HEX["dial-only-record"], CLUSTER.id) == ("record", record)
+    assert codec.write_statement(CAROL.seed, CLUSTER.id, "record", record) == HEX["dial-only-record"]
+
+    alice = seals.read_hello(CLUSTER, HEX["initiator-hello"])["content"]
+    hello = alice | carol | {"public_key": CAROL.public_key, "purpose": 7, "dial_only": True}
+    assert seals.read_hello(CLUSTER, HEX["link-hello"])["content"] == hello
+    assert seals.write_hello(1, CLUSTER, hello, COUNTING[:32], COUNTING[32:56], COUNTING[56:88]) == HEX["link-hello"]
+
+
+@shows("envelope", "splice-request", "splice-answer")
+def _through_a_gateway() -> None:
+    sender = Identity(ALICE.id, ALICE.public_key)
+    nonce = TIME.to_bytes(8) + (2).to_bytes(8) + COUNTING[8:16]
+    datagram = seals.seal_datagram(CLUSTER, ALICE, CAROL, nonce, b"next words")
+    assert seals.seal_envelope(CLUSTER, ALICE, BOB, CAROL.id, datagram) == HEX["envelope"]
+    assert seals.open_envelope(CLUSTER, sender, BOB, HEX["envelope"]) == (CAROL.id, datagram)
+    with pytest.raises(RefusedError):  # the gateway cannot read what it forwards
+        seals.open_datagram(CLUSTER, sender, BOB, datagram)
+
+    nonce = TIME.to_bytes(8) + (3).to_bytes(8) + COUNTING[16:24]
+    assert seals.splice_request(CLUSTER, ALICE, BOB, CAROL.id, nonce) == HEX["splice-request"]
+    assert seals.splice_answer(COUNTING[:16]) == HEX["splice-answer"]
+
+
 @pytest.mark.parametrize("name", FENCED)
 def test_second_codec_agrees_with_fenced_example(name: str) -> None:
     """Each fenced example of the page has a check here, and passes it."""
@@ -298,7 +332,7 @@ def test_second_codec_agrees_with_fenced_example(name: str) -> None:
 def test_second_codec_agrees_with_example_in_table(name: str, kind: int, example: str) -> None:
     """Each message that the page shows has the meaning that is written here, and is written as the same bytes."""
     raw = bytes.fromhex(example)
-    table = PACKET if kind in PACKET else STREAM
+    table = LINK if name.startswith("link ") else PACKET if kind in PACKET else STREAM
     read = codec.read_packet(raw) if table is PACKET else [codec.read_message(table, codec.unpack(raw))]
     assert read == [(name, MEANINGS[name])]
     message = codec.write_message(table, name, MEANINGS[name])
@@ -314,10 +348,13 @@ def test_second_codec_forgets_no_example() -> None:
     in_tables = [found for line in PAGE.splitlines() if line[:1] == "|" for found in msgpack_array.findall(line)]
     assert in_tables == [example for *_, example in ROWS if example]
     assert {name for name, _, example in ROWS if not example} == set(WITHOUT_EXAMPLE)
-    assert {kind: name for name, kind, _ in ROWS} == {kind: name for kind, (name, _) in (PACKET | STREAM).items()}
+    known = {name: kind for table in (PACKET, STREAM, LINK) for kind, (name, _) in table.items()}
+    assert {name: kind for name, kind, _ in ROWS} == known
 
 
-@pytest.mark.parametrize(("what", "table"), [("message", PACKET | STREAM), ("statement", codec.STATEMENTS)])
+@pytest.mark.parametrize(
+    ("what", "table"), [("message", PACKET | STREAM), ("link message", LINK), ("statement", codec.STATEMENTS)]
+)
 def test_number_registry_lists_exactly_the_known_kinds(what: str, table: codec.Table) -> None:
     (taken,) = re.findall(rf"^\| kind of {what} \| (.+?) \|", PAGE, re.MULTILINE)
     ranges = [[int(number) for number in re.findall(r"\d+", part)] for part in taken.split(",")]
@@ -394,6 +431,8 @@ def test_second_codec_reads_or_refuses_arbitrary_bytes(raw: bytes) -> None:
         lambda: codec.read_statement(raw, CLUSTER.id, ALICE.public_key),
         lambda: seals.open_datagram(CLUSTER, ALICE, BOB, raw),
         lambda: seals.open_datagram(CLUSTER, ALICE, BOB, HEX["sealed"][:22] + raw),
+        lambda: codec.read_message(LINK, codec.unpack(raw)),
+        lambda: seals.open_envelope(CLUSTER, ALICE, BOB, HEX["envelope"][:60] + raw),
         lambda: seals.read_hello(CLUSTER, raw),
         lambda: seals.read_hello(CLUSTER, seals.to_frame(b"SHOAL\1" + raw)),
         lambda: seals.open_frame(CLUSTER.key, 0, seals.to_frame(raw)),

@@ -1,10 +1,10 @@
 """The examples of docs/protocol.md, computed from their inputs.
 
 All randomness is the counting bytes 00 01 02 ..., from the start for each example; all times are 1,700,000,000,000 ms.
-Alice's seed is 00 ... 1f, Bob's 20 ... 3f; their cluster is generated from the counting bytes.
+Alice's seed is 00 ... 1f, Bob's 20 ... 3f and Carol's 60 ... 7f; their cluster is generated from the counting bytes.
 """
 
-from shoal.protocol.address import Address
+from shoal.protocol.address import Address, PrivateAddress
 from shoal.protocol.license.license import issue_license
 from shoal.protocol.license.signing_key import SigningKey
 from shoal.protocol.purpose import Purpose
@@ -15,9 +15,10 @@ from shoal.protocol.security.identity import Identity, StatementSigner
 from shoal.protocol.security.verifier import Verifier
 from shoal.protocol.swim.keys.key_file import encode_key_file
 from shoal.protocol.swim.keys.keyring import Keyring
-from shoal.protocol.wire.framing import LENGTH_SIZE, FrameBuffer
+from shoal.protocol.wire.framing import LENGTH_SIZE, FrameBuffer, encode_frame
 from shoal.protocol.wire.key_change import KeyStep, derive_key_id, encode_key_change
-from shoal.protocol.wire.statement import Process, encode_accusation, encode_record
+from shoal.protocol.wire.link import SPLICE_ANSWER, SPLICE_REQUEST, TICKET_SIZE
+from shoal.protocol.wire.statement import CAN_FORWARD, Process, encode_accusation, encode_record
 from tests.protocol.security.sample import NOW_MS, add_key, counting_entropy, retire_key, use_key
 
 
@@ -32,13 +33,13 @@ def cluster() -> Keyring:
     return Keyring.generate(NOW_MS, counting_entropy())
 
 
-def record_of(identity: Identity, name: str, host: str) -> bytes:
+def record_of(identity: Identity, name: str, host: str | Address, capabilities: int = 0) -> bytes:
     """Return a signed record."""
     body = encode_record(
         id=identity.id,
         public_key=identity.public_key,
         name=name,
-        address=Address(host, 7946),
+        address=host if isinstance(host, Address) else Address(host, 7946),
         incarnation=NOW_MS,
         has_left=False,
         process=Process(NOW_MS, 1),
@@ -48,6 +49,7 @@ def record_of(identity: Identity, name: str, host: str) -> bytes:
         license_id="",
         display_name="",
         tags={"dc": "dc1", "region": "global"},
+        capabilities=capabilities,
     )
     return StatementSigner(identity, cluster().cluster_id).sign(body) + body
 
@@ -165,6 +167,34 @@ def stream_examples() -> dict[str, bytes]:
     }
 
 
+def gateway_examples() -> dict[str, bytes]:
+    """Return Carol's record and her hello for a link, and how Alice reaches her through Bob."""
+    alice, bob = identities()
+    carol = Identity.generate(NOW_MS, lambda size: bytes(range(0x60, 0x60 + size)))
+    keyring = cluster()
+    keys = {one.id: one.public_key for one in (alice, bob, carol)}
+    from_alice, from_carol = (
+        DatagramCipher(one, keyring, Verifier(keyring.cluster_id, keys.get), NOW_MS, counting_entropy(), keys.get)
+        for one in (alice, carol)
+    )
+    address = PrivateAddress.of(carol.id, Address("192.168.1.20", 7946), (alice.id, bob.id))
+    alices_record = record_of(alice, "alice", "10.0.0.1")
+    carols_record = record_of(carol, "carol", address, CAN_FORWARD)
+    hello = OwnHello("carol", "", address, Process(NOW_MS, 1), Purpose.LINK)
+
+    from_carol.open(0.0, from_alice.seal(carol.id, carol.public_key, b"first words", alices_record))
+    from_alice.open(0.0, from_carol.seal(alice.id, alice.public_key, b"answer", carols_record))
+    datagram = from_alice.seal(carol.id, carol.public_key, b"next words", alices_record)
+    return {
+        "dial-only-record": carols_record,
+        "link-hello": Initiator(carol, keyring, hello, counting_entropy()).start(),
+        "envelope": from_alice.wrap(bob.id, bob.public_key, carol.id, datagram),
+        "splice-request": encode_frame(SPLICE_REQUEST + from_alice.wrap(bob.id, bob.public_key, carol.id, None)),
+        "splice-answer": encode_frame(SPLICE_ANSWER + bytes(range(TICKET_SIZE))),
+    }
+
+
 def examples() -> dict[str, bytes]:
     """Return all examples by name."""
-    return identity_examples() | keyring_examples() | license_examples() | datagram_examples() | stream_examples()
+    files = identity_examples() | keyring_examples() | license_examples()
+    return files | datagram_examples() | stream_examples() | gateway_examples()

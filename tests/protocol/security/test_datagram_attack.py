@@ -188,6 +188,30 @@ def test_arbitrary_bytes_are_dropped(data: bytes) -> None:
     assert isinstance(other.gate.open(0.0, b"\xd1\x02" + other.keyring.primary + data), DropReason)
 
 
+@given(st.binary(max_size=1_500), st.booleans())
+def test_arbitrary_envelopes_are_dropped(data: bytes, is_splice: bool) -> None:
+    """The second envelope names a known sender and key, so that it gets as far as the tag."""
+    one, gateway = make_pair()
+    up_to_nonce = one.gate.wrap(gateway.id, gateway.identity.public_key, one.id, None)[:-24]
+    for envelope in (data, up_to_nonce + data):
+        assert isinstance(gateway.gate.unwrap(0.0, envelope, is_splice=is_splice), DropReason)
+
+
+@given(st.integers(0, 10_000), st.booleans())
+def test_attack_mutated_envelopes(bit: int, is_splice: bool) -> None:
+    """An envelope with one changed bit is dropped, and the original still opens afterwards, once."""
+    one, gateway = make_pair()
+    target = Node("target")
+    envelope = one.gate.wrap(
+        gateway.id, gateway.identity.public_key, target.id, None if is_splice else one.seal(target)
+    )
+    mutated = (int.from_bytes(envelope) ^ 1 << bit % (len(envelope) * 8)).to_bytes(len(envelope))
+    assert isinstance(gateway.gate.unwrap(0.0, mutated, is_splice=is_splice), DropReason)
+    assert gateway.gate.unwrap(0.0, envelope, is_splice=not is_splice) is DropReason.MALFORMED
+    assert gateway.gate.unwrap(0.0, envelope, is_splice=is_splice).target == target.id
+    assert gateway.gate.unwrap(0.0, envelope, is_splice=is_splice) is DropReason.REPLAYED
+
+
 @pytest.mark.slow
 @given(st.binary(max_size=700))
 def test_attack_arbitrary_bodies_of_introductions(body: bytes) -> None:

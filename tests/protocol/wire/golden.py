@@ -4,6 +4,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.fact import encode_fact
 from shoal.protocol.wire.key_change import KeyStep
+from shoal.protocol.wire.link import LinkKind, LinkMessage
 from shoal.protocol.wire.member_bitmap import bitmap_of
 from shoal.protocol.wire.message import (
     Ack,
@@ -111,6 +112,13 @@ PACKETS = {
     "fact request": (Packet((FactRequest(5),)), "91921e05"),
     "claim": (Packet((), (Claim(A.accuse(B.id)),)), "91c467" + A.accuse(B.id).raw.hex()),
     "claim with age": (Packet((), (Claim(A.accuse(B.id), 90),)), "9192c467" + A.accuse(B.id).raw.hex() + "5a"),
+}
+
+LINK = {
+    "link ping": (LinkMessage(LinkKind.PING), "9101"),
+    "link pong": (LinkMessage(LinkKind.PONG), "9102"),
+    "link datagram": (LinkMessage(LinkKind.DATAGRAM, b"hi"), "9203c4026869"),
+    "link call": (LinkMessage(LinkKind.CALL, bytes(range(16))), "9204c410" + ID_HEX),
 }
 
 STREAM: dict[str, tuple[StreamMessage, str]] = {

@@ -13,6 +13,7 @@ from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire import kinds
 from shoal.protocol.wire.claim import AGE_S_MAX, encoded_claim_size
 from shoal.protocol.wire.field import pack
+from shoal.protocol.wire.link import LinkMessage, decode_link_message
 from shoal.protocol.wire.message import (
     Ack,
     Claim,
@@ -32,6 +33,7 @@ from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX, decode_stream_message, encode_stream_message
 from shoal.protocol.wire.sync import CLAIMS_SIZE_MAX, SUMMARIES_MAX, WANTED_MAX
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
+from tests.protocol.wire.golden import LINK
 from tests.protocol.wire.sample import (
     author,
     claims,
@@ -84,9 +86,16 @@ def test_control_message_fits_its_reserved_space(message: Message) -> None:
     assert len(encode_packet(Packet((message,)))) - 1 <= MESSAGE_SIZE_MAX
 
 
+def decode_link(data: bytes, _: object) -> LinkMessage | None:
+    return decode_link_message(data)
+
+
+DECODERS = (decode_packet, decode_stream_message, decode_link)
+
+
 @given(st.binary(max_size=300))
 def test_codec_decoders_raise_only_malformed_on_arbitrary_bytes(data: bytes) -> None:
-    for decode in (decode_packet, decode_stream_message):
+    for decode in DECODERS:
         try:
             decode(data, open_any)
         except MalformedMessage:
@@ -121,6 +130,11 @@ def test_codec_mutated_stream_message_raises_only_malformed(message: StreamMessa
     decode_mutants(encode_stream_message(message), data, decode_stream_message)
 
 
+@given(st.sampled_from([raw for _, raw in LINK.values()]), st.data())
+def test_codec_mutated_link_message_raises_only_malformed(raw: str, data: st.DataObject) -> None:
+    decode_mutants(bytes.fromhex(raw), data, decode_link)
+
+
 trees: st.SearchStrategy[Any] = st.recursive(
     st.one_of(
         st.none(), st.booleans(), st.integers(-(1 << 63), (1 << 64) - 1), st.floats(), st.text(max_size=5),
@@ -137,7 +151,7 @@ trees: st.SearchStrategy[Any] = st.recursive(
 def test_codec_decoders_raise_only_malformed_on_any_tree(items: list[Any], kind: int) -> None:
     """Valid msgpack of other types, under each kind, raises MalformedMessage or is decoded."""
     for value in (items, [kind, *items], [[kind, *items]]):
-        for decode in (decode_packet, decode_stream_message):
+        for decode in DECODERS:
             try:
                 decode(msgpack.packb(value), open_any)
             except MalformedMessage:

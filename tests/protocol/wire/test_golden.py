@@ -5,6 +5,7 @@ from typing import get_args
 
 import pytest
 
+from shoal.protocol.wire.link import LinkKind, LinkMessage, decode_link_message, encode_link_message
 from shoal.protocol.wire.message import (
     Message,
     Packet,
@@ -15,7 +16,7 @@ from shoal.protocol.wire.packet import decode_packet, encode_packet
 from shoal.protocol.wire.segment import SegmentMessage
 from shoal.protocol.wire.stream import decode_stream_message, encode_stream_message
 from shoal.protocol.wire.transfer import Fragment, FragmentAck
-from tests.protocol.wire.golden import PACKETS, RECORD, STATEMENTS, STREAM, A
+from tests.protocol.wire.golden import LINK, PACKETS, RECORD, STATEMENTS, STREAM, A
 from tests.protocol.wire.sample import open_any
 
 
@@ -37,6 +38,16 @@ def test_golden_stream_message(message: StreamMessage, expected: str) -> None:
     """Each stream message is encoded as the golden bytes, and decoded from them."""
     assert encode_stream_message(message).hex() == expected
     assert decode_stream_message(bytes.fromhex(expected), open_any) == message
+
+
+@pytest.mark.parametrize(("message", "expected"), LINK.values(), ids=LINK)
+def test_golden_link_message(message: LinkMessage, expected: str) -> None:
+    assert encode_link_message(message).hex() == expected
+    assert decode_link_message(bytes.fromhex(expected)) == message
+
+
+def test_golden_bytes_cover_every_link_message() -> None:
+    assert {message.kind for message, _ in LINK.values()} == set(LinkKind)
 
 
 def test_golden_bytes_cover_every_datagram_message() -> None:

@@ -8,7 +8,8 @@ import pytest
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.catalog.manifest import Manifest
 from shoal.protocol.characters import REFUSED
-from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX
+from shoal.protocol.purpose import Purpose
+from shoal.protocol.security.datagram import DATAGRAM_SIZE_MAX, ENVELOPE_OVERHEAD
 from shoal.protocol.security.hello import HELLO_SIZE_MAX
 from shoal.protocol.security.identity import StatementSigner
 from shoal.protocol.swim.members.fact_store import (
@@ -22,22 +23,27 @@ from shoal.protocol.swim.members.merge import MemberState
 from shoal.protocol.swim.members.view_hash import NO_FINGERPRINT, ViewHash, bucket_digest, entry_fingerprint
 from shoal.protocol.wire.fact import FACT_KEY_SIZE_MAX, FACT_SIZE_MAX, Fact, encode_fact, fact_id
 from shoal.protocol.wire.framing import FRAME_SIZE_MAX
+from shoal.protocol.wire.link import TICKET_SIZE
 from shoal.protocol.wire.packet import PACKET_ITEM_MAX
 from shoal.protocol.wire.relay import ACK_BITS, PIECE_SIZE, PIECES_MAX
-from shoal.protocol.wire.statement import ARRAY_LENGTH_MAX, RECORD_SIZE_MAX, decode_statement
+from shoal.protocol.wire.statement import ARRAY_LENGTH_MAX, GATEWAY_COUNT, RECORD_SIZE_MAX, decode_statement
 from shoal.protocol.wire.stream import STREAM_MESSAGE_SIZE_MAX
 from shoal.protocol.wire.sync import CLAIMS_MAX, CLAIMS_SIZE_MAX, KEY_CHANGES_MAX, SUMMARIES_MAX
 from tests.protocol.security.golden import cluster, identities
-from tests.protocol.wire.golden import PACKETS, STREAM
+from tests.protocol.wire.golden import LINK, PACKETS, STREAM
 from tests.protocol.wire.protocol_page import PAGE, shown
 
 IN_OWN_SECTION = "ping with suspects"
 IN_TABLES = [
     *(("packet", name) for name, (packet, _) in PACKETS.items() if packet.messages and name != IN_OWN_SECTION),
     *(("stream", name) for name in ("stream ping", "stream pong", "sync root", "sync summaries", "sync end")),
+    *(("link", name) for name in LINK),
 ]
 LIMITS = {
     "DATAGRAM_SIZE_MAX": DATAGRAM_SIZE_MAX,
+    "ENVELOPE_OVERHEAD": ENVELOPE_OVERHEAD,
+    "GATEWAY_COUNT": GATEWAY_COUNT,
+    "TICKET_SIZE": TICKET_SIZE,
     "PACKET_ITEM_MAX": PACKET_ITEM_MAX,
     "HELLO_SIZE_MAX": HELLO_SIZE_MAX,
     "FRAME_SIZE_MAX": FRAME_SIZE_MAX,
@@ -63,7 +69,7 @@ LIMITS = {
 @pytest.mark.parametrize(("where", "name"), IN_TABLES)
 def test_protocol_page_shows_the_golden_bytes(where: str, name: str) -> None:
     """The table row of a message has its name and its golden bytes."""
-    expected = PACKETS[name][1] if where == "packet" else STREAM[name][1]
+    expected = {"packet": PACKETS, "stream": STREAM, "link": LINK}[where][name][1]
     rows = [line for line in PAGE.read_text().splitlines() if line.startswith(f"| {name},")]
     assert any(f"`{expected}`" in row for row in rows)
 
@@ -113,6 +119,10 @@ def test_protocol_page_has_the_limits_of_the_code() -> None:
     rows = re.findall(r"\| ([\d,]+)( MiB)? \| `([A-Z_]+)` \|$", PAGE.read_text(), re.MULTILINE)
     documented = {name: int(value.replace(",", "")) << (20 if mib else 0) for value, mib, name in rows}
     assert documented == LIMITS
+
+
+def test_protocol_page_assigns_every_stream_purpose() -> None:
+    assert f"| stream purpose | 1\N{EN DASH}{max(Purpose):d} |" in PAGE.read_text()
 
 
 def test_protocol_page_lists_the_forbidden_characters() -> None:
