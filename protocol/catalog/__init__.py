@@ -11,6 +11,7 @@
     loss                  what tells a lost service from a retired one; `ending` says how an ephemeral member ended
     expectation           where an operator expects a service to have a usable instance
     registration          parses registrations in Consul's JSON format, using `fields`, `duration` and `text`
+    network_checks        the keys of HTTP, TCP and gRPC checks, which `registration` reads
     dns                   names and tags that have a special meaning in DNS
     read_policy           what a node sends while it may lack part of the catalog
     bounds                size limits
