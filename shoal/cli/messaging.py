@@ -85,9 +85,10 @@ def query(
 ) -> None:
     """Send a query to the members, and print their responses as they arrive.
 
-    Responses come from programs that have registered as responders. The command ends as soon as every member has
-    finished, and names those that did not respond. Pass - as PAYLOAD to read it from standard input. With --json, each
-    acknowledgment, each response and the summary is one line, and payloads are in base64.
+    Responses come from event handlers, such as --event-handler 'query:load=uptime' on an agent, and from programs that
+    have registered as responders. The command ends as soon as every member has finished, and names those that did not
+    respond. Pass - as PAYLOAD to read it from standard input. With --json, each acknowledgment, each response and the
+    summary is one line, and payloads are in base64.
 
     The exit code is 1 if nobody responded, or if a member timed out or does not support queries.
 
