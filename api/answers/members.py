@@ -82,6 +82,10 @@ class MemberAnswer(TypedDict):
     """Present and true if the member has the key of the cluster's CA, and issues certificates."""
     is_ephemeral: NotRequired[bool]
     """Present and true if the member's failure raises no alert."""
+    is_dial_only: NotRequired[bool]
+    """Present and true if the member accepts no connections. Its `address` is then valid only on its own network."""
+    gateways: NotRequired[Sequence[str]]
+    """Present with `is_dial_only`: the names of up to two members that it last announced as its gateways."""
 
 
 class MembersAnswer(TypedDict):
@@ -195,7 +199,7 @@ class ExplanationAnswer(TypedDict):
     id: str
     name: str
     address: str
-    """The gossip address that this node probes."""
+    """The gossip address that this node probes, unless the member is dial-only."""
     status: Status
     forgotten: int
     """How many older entries were dropped."""
@@ -208,6 +212,10 @@ class ExplanationAnswer(TypedDict):
     """Seconds until a suspect or restarting member is declared failed, unless it responds. It is an estimate."""
     namesakes: NotRequired[Sequence[MemberRefAnswer]]
     """Up to eight other listed members with the same name, if there are any."""
+    is_dial_only: NotRequired[bool]
+    """Present and true if the member accepts no connections, so that probes go through its gateways."""
+    gateways: NotRequired[Sequence[str]]
+    """Present with `is_dial_only`: the names of up to two members that it last announced as its gateways."""
 
 
 class RoundTripAnswer(TypedDict):

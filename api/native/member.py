@@ -83,4 +83,7 @@ def member_answer(member: MemberView, maintenance: Check | None) -> MemberAnswer
         answer["is_signer"] = True
     if member.is_ephemeral:
         answer["is_ephemeral"] = True
+    if member.is_dial_only:
+        answer["is_dial_only"] = True
+        answer["gateways"] = member.gateways
     return answer

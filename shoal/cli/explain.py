@@ -143,8 +143,7 @@ def _format_event(entry: EvidenceAnswer, name: str) -> str:
 def _format_heading(history: ExplanationAnswer) -> list[str]:
     verdict = f"{'has' if history['status'] in ('failed', 'left') else 'is'} {paint_status(history['status'])}"
     lines = [f"{escape(history['name'])} ({escape(history['id'])}) {verdict}, as seen by this agent"]
-    role = "its gossip address was" if history["status"] == "left" else "probes go to"
-    lines.append(f"  {role} {escape(history['address'])}")
+    lines += _format_route(history)
     if namesakes := history.get("namesakes"):
         others = ", ".join(f"{one['name']} at {one['address']} ({one['status']})" for one in namesakes[:2])
         lines.append(f"  not to be confused with {escape(others)}{' and others' if namesakes[2:] else ''}")
@@ -157,6 +156,19 @@ def _format_heading(history: ExplanationAnswer) -> list[str]:
     if history["watched"]:
         lines.append("  this agent has a watch connection to it, which closes if the process exits")
     return lines
+
+
+def _format_route(history: ExplanationAnswer) -> list[str]:
+    """Say where this agent sends the member's probes."""
+    address = escape(history["address"])
+    has_left = history["status"] == "left"
+    if not history.get("is_dial_only"):
+        return [f"  {'its gossip address was' if has_left else 'probes go to'} {address}"]
+    if has_left:
+        return [f"  it was dial-only, at {address} on its own network"]
+    gateways = escape(" and ".join(history.get("gateways", ())))
+    route = f"probes go through its gateways: {gateways}" if gateways else "it has announced no gateway"
+    return [f"  it is dial-only, at {address} on its own network", f"  {route}"]
 
 
 def format_history(history: ExplanationAnswer) -> list[str]:

@@ -48,6 +48,10 @@ class Member:
     """When this node saw the status begin, in Unix seconds."""
     is_local: bool = field(hash=False)
     """Whether it is this node itself."""
+    is_dial_only: bool = field(default=False, hash=False)
+    """Whether it accepts no connections. Its `address` is then valid only on its own network."""
+    gateways: tuple[str, ...] = field(default=(), hash=False)
+    """The names of up to two members that a dial-only member last announced as its gateways."""
 
     @property
     def is_live(self) -> bool:
@@ -72,6 +76,8 @@ def convert_member(view: MemberView) -> Member:
         datacenter=view.datacenter,
         since=view.since,
         is_local=view.is_local,
+        is_dial_only=view.is_dial_only,
+        gateways=view.gateways,
     )
 
 

@@ -88,7 +88,7 @@ class Outages:
         return is_refused and self._node.engine.gossip.proofs.is_proven(change.id, change.address)
 
     def has_exited(self, id: str) -> bool:
-        """Return whether a member was declared failed because its host refused connections to the gossip port."""
+        """Return whether a member failed because its port refused connections, or its gateways saw it exit."""
         member = self._node.member_list.find(id)
         entry = None if member is None else self._node.member_list.get(member.id)
         if entry is None:

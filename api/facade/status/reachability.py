@@ -3,7 +3,7 @@
 One fault often shows up in several ways. A member with a wrong advertised address also fails, flaps, misses the survey
 and finds UDP blocked to everyone. Each member therefore gets only the first diagnosis that fits:
 
-    unreachable address > datacenter down > flapping > failed
+    unreachable address > no gateway > datacenter down > flapping > failed
     > blocked path > blocked TCP > blocked UDP > small MTU > unresponsive
 
 A failure with an excuse (`excuses`) gets none, unless it is part of a datacenter that is down.
@@ -16,7 +16,9 @@ from typing import Final
 
 from shoal.api.facade.excuses import Excuse
 from shoal.api.facade.members import MemberView
+from shoal.api.facade.status.dial_only import gateway_finding, without_live_gateway
 from shoal.api.facade.status.finding import (
+    DIAL_ONLY_EXITED_ADVICE,
     EXITED_ADVICE,
     OTHER_KEY_ADVICE,
     Finding,
@@ -79,12 +81,19 @@ def diagnose_members(
     pending = _Undiagnosed(members)
 
     # Their own reports are findings already.
-    pending.pop(_reporting(reports, Kind.ADDRESS_UNREACHABLE) | _reporting(reports, Kind.ADDRESS_CONFLICT))
+    for kind in (Kind.ADDRESS_UNREACHABLE, Kind.ADDRESS_CONFLICT, Kind.NO_GATEWAY):
+        pending.pop(_reporting(reports, kind))
 
     # A member that sent a report has received the query, so it is reachable. One that was not asked may be.
-    for member in pending.pop(set(outages.unreachable()) - reports.keys() - not_asked):
+    unreachable = set(outages.unreachable()) - reports.keys() - not_asked
+    for member in pending.pop(unreachable - {member.id for member in members if member.is_dial_only}):
         summary = f"{member.name} is running, but is unreachable at its advertised address, {member.address}."
         yield Finding(Kind.ADDRESS_UNREACHABLE, summary, (member.name,))
+
+    # A record names no live gateway for a moment during every join, so the member must also have missed something.
+    unlinked = without_live_gateway([member for member in members if member.serf_status is Status.ALIVE])
+    if cut_off := pending.pop(unlinked & (silent | unreachable)):
+        yield gateway_finding(cut_off)
 
     for datacenter, ids in sorted(dead_datacenters(members).items()):
         if failed := pending.pop(ids):
@@ -161,7 +170,8 @@ def _failed_finding(members: Sequence[MemberView], outages: Outages) -> Finding:
         advice = OTHER_KEY_ADVICE if len(mismatched) == len(members) else ""
         return replace(finding, summary=f"{finding.summary} {evidence}", specific_advice=advice)
     if all(outages.has_exited(member.id) for member in members):
-        return replace(finding, specific_advice=EXITED_ADVICE)
+        advice = {DIAL_ONLY_EXITED_ADVICE if member.is_dial_only else EXITED_ADVICE for member in members}
+        return replace(finding, specific_advice=advice.pop() if len(advice) == 1 else "")
     return finding
 
 

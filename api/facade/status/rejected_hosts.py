@@ -23,7 +23,7 @@ def find_rejected_hosts(node: Node) -> tuple[str, ...]:
         return ()
     for member in node.membership:
         host = member.address.host
-        if host in rejected_at and member.since >= rejected_at[host]:
+        if member.address.is_dialable and host in rejected_at and member.since >= rejected_at[host]:
             del rejected_at[host]
     return tuple(islice(rejected_at, REJECTED_HOSTS_MAX))
 
@@ -35,7 +35,7 @@ def rejection_notes(node: Node, reports: Mapping[str, Report]) -> Iterator[str]:
         return
     former_names: dict[str, list[str]] = {host: [] for host in hosts}
     for contact in node.member_list.reaped.contacts():
-        if contact.address.host in hosts:
+        if contact.address.is_dialable and contact.address.host in hosts:
             former_names[contact.address.host].append(contact.name)
     shown = (f"{host} (formerly {list_names(names)})" if names else host for host, names in former_names.items())
     yield (

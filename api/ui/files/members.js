@@ -19,6 +19,7 @@ const DEFAULT_SORT = "status";
 const STATES = new Map([["status", Object.keys(RANK)], ["health", [...HEALTH, "unknown"]]]);
 
 const DATACENTER_COLUMN = ["DC", datacenterOf, datacenterOf, "datacenter"];
+const DIAL_ONLY_COLUMN = ["Dial-only", gatewayText, (member) => gatewayText(member) || null, "wide"];
 /** Each column's title, cell, sort key and class. A member without a value has the sort key null. */
 const COLUMNS = [
   ["Name", (member) => (member.is_local ? `${member.name} (this node)` : member.name), (member) => member.name],
@@ -27,6 +28,7 @@ const COLUMNS = [
   ["Since", (member) => ago(member.since), (member) => (member.since ? -member.since : null), "wide"],
   ["RTT", (member) => roundTrip(member.doubt === "stale" ? null : member.rtt_s), (member) => member.rtt_s ?? null, "wide"],
   ["Address", (member) => member.address, (member) => member.address, "wide"],
+  DIAL_ONLY_COLUMN,
   ["Version", (member) => member.version, (member) => member.version ?? null, "wide extra"],
   ["Tags", tagText, tagText, "wide extra"],
 ];
@@ -50,6 +52,11 @@ function statusCell({ status, checks, health, doubt, restarting_until: until }) 
   const maintenance = checks.maintenance ? "maintenance" : "service maintenance";
   const text = health === "maintenance" ? maintenance : counted(checks.failing, "failing check");
   return make("div", { class: "chips", "data-health": health }, statusMark(status), badge(health, text));
+}
+
+function gatewayText({ is_dial_only: isDialOnly, gateways }) {
+  if (!isDialOnly) return "";
+  return gateways.length ? `via ${gateways.join(", ")}` : "no gateway";
 }
 
 function tagText(member, hasDatacenterColumn = false) {
@@ -161,8 +168,10 @@ export class MembersView {
   }
 
   #drawHead() {
-    this.#columns = COLUMNS.filter((column) => column !== DATACENTER_COLUMN || this.#datacenters.hasSeveral);
-    redraw(this.head, this.#columns.length, () => this.#columns.map((column) => {
+    const hasDialOnly = [...this.#cluster.members.values()].some((member) => member.is_dial_only);
+    const isShown = new Map([[DATACENTER_COLUMN, this.#datacenters.hasSeveral], [DIAL_ONLY_COLUMN, hasDialOnly]]);
+    this.#columns = COLUMNS.filter((column) => isShown.get(column) ?? true);
+    redraw(this.head, this.#columns.map(([title]) => title), () => this.#columns.map((column) => {
       const [title, , , kind] = column;
       return make("th", { scope: "col", class: kind }, make("button", { onclick: () => this.#sortBy(COLUMNS.indexOf(column)) }, title));
     }));

@@ -74,6 +74,8 @@ class Uplinks:
         self._streams = streams
         self._links: dict[MemberId, _Uplink] = {}
         """Those that are up, oldest first."""
+        self.lost_at = driver.now
+        """When a link last ended, or else when this node started."""
         self._dialing: dict[MemberId, float] = {}
         """When each running attempt began."""
         self._retries: OrderedDict[MemberId, _Retry] = OrderedDict()
@@ -198,6 +200,7 @@ class Uplinks:
         self._dialing.pop(id, None)
         uplink = self._links.pop(id, None)
         if uplink is not None:
+            self.lost_at = self._driver.now
             _log.info("the link to the gateway %s has ended", self._driver.names.describe(id))
         # A gateway that ends each link at once must not be dialed in a loop.
         has_lasted = self._driver.now - dialed_at > RETRY_URGENT_INTERVALS * self._settings.probe_interval_s

@@ -118,3 +118,14 @@ def test_explain_leads_with_the_reported_failure_and_the_address(agent: FakeAgen
 
     assert lines[1].endswith("it stopped responding")
     assert lines[2].endswith("10.0.0.3:7946")
+
+
+@pytest.mark.parametrize(("gateways", "route"), [(["n1", "n2"], "its gateways: n1 and n2"), ([], "no gateway")])
+def test_explain_names_the_gateways(agent: FakeAgent, run: Run, gateways: list[str], route: str) -> None:
+    agent.answer("GET /v1/cluster/explain/n3", evidence(is_dial_only=True, gateways=gateways))
+
+    output = run("explain", "n3").stdout
+
+    assert "dial-only" in output
+    assert route in output
+    assert "probes go to" not in output

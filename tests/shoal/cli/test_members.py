@@ -124,3 +124,15 @@ def test_members_shows_control_characters_as_escapes(agent: FakeAgent, run: Run)
 
     assert "\x1b" not in text
     assert r"x=\x1b[2J" in text
+
+
+def test_members_adds_a_last_column_for_dial_only_members(agent: FakeAgent, run: Run) -> None:
+    response = three_members()
+    response["members"][1] |= {"is_dial_only": True, "gateways": ["n1", "n9"]}
+    response["members"][2] |= {"is_dial_only": True, "gateways": []}
+    agent.answer(MEMBERS, response)
+
+    lines = run("members").stdout.splitlines()
+
+    assert lines[0].split() == ["Name", "Address", "Status", "Since", "RTT", "Tags", "Dial-only"]
+    assert sorted(line[lines[0].index("Dial-only") :] for line in lines[1:]) == ["", "no gateway", "via n1,n9"]
