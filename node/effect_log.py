@@ -4,6 +4,7 @@ import logging
 
 from shoal.node.process.log import log_revocation, log_trace
 from shoal.node.transport.driver import Driver
+from shoal.protocol.address import Address
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.effects import DatagramsBlocked, DuplicateFound, PathChanged, RevocationMerged, Traced
 from shoal.protocol.ulid import MemberId
@@ -32,18 +33,18 @@ def log_effects(driver: Driver) -> None:
                 "the path to %s drops large datagrams: check the MTU and allow UDP payloads of 1,400 bytes "
                 "between %s and %s; %s",
                 name,
-                member.record.address,
-                driver.engine.local.profile.address,
+                _describe_end(member.address),
+                _describe_end(driver.engine.local.profile.address),
                 consequence(effect.id),
             )
 
     def on_blocked(effect: DatagramsBlocked) -> None:
         if (member := membership.get(effect.id)) is not None:
             _log.warning(
-                "%s responds only over TCP: allow UDP between %s and %s, the address that this node advertises; %s",
+                "%s responds only over TCP: allow UDP between %s and %s; %s",
                 membership.shown_name(member),
-                member.record.address,
-                driver.engine.local.profile.address,
+                _describe_end(member.address),
+                _describe_end(driver.engine.local.profile.address, ", the address that this node advertises"),
                 consequence(effect.id),
             )
 
@@ -59,3 +60,8 @@ def log_effects(driver: Driver) -> None:
     driver.subscribe(on_path_changed, PathChanged)
     driver.subscribe(on_duplicate, DuplicateFound)
     driver.subscribe(lambda effect: log_revocation(effect.revocation, driver.names.find), RevocationMerged)
+
+
+def _describe_end(address: Address, remark: str = "") -> str:
+    """Return one end of a path as a firewall rule must name it. A dial-only member's address is on no such path."""
+    return f"{address}{remark}" if address.is_dialable else "the dial-only member's router and gateways"

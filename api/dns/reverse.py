@@ -18,7 +18,8 @@ _NIBBLE: Final = re.compile(r"[0-9a-f]")
 def find_pointer(catalog: CatalogView, name: Labels, domain: Labels) -> Steps[bytes | None]:
     """Return a name's PTR target. It is empty for a network with known addresses, and None for an unknown name.
 
-    Among several names, prefer a live node to a failed one, then a node to a service, then this datacenter.
+    Among several names, prefer a live node to a failed one, then a node to a service, then this datacenter. A
+    dial-only member comes last, except on itself, because its address may also be another host's.
     """
     labels = name[:-2][::-1]
     if not labels:
@@ -30,16 +31,16 @@ def find_pointer(catalog: CatalogView, name: Labels, domain: Labels) -> Steps[by
     else:
         return None
     best: bytes | None = None
-    best_rank = (True, True, True)
+    best_rank = (True, True, True, True)
     for node, holder in catalog.at_address(size, digits):
-        if best_rank <= (False, holder.is_service, False):  # nodes come first, so nothing better can follow
+        if best_rank <= (False, False, holder.is_service, False):  # nodes come first, so nothing better can follow
             break
         named = (holder.name, "service") if holder.is_service else (*holder.name.split("."), "node")
         if target := encode_name((*named, node.datacenter, *domain)):
             if digits != holder.digits:
                 return b""
             is_remote = node.datacenter.lower() != catalog.datacenter.lower()
-            rank = (node.is_failed, holder.is_service, is_remote)
+            rank = (not catalog.is_known_by_address(node), node.is_failed, holder.is_service, is_remote)
             if best is None or rank < best_rank:
                 best, best_rank = target, rank
         yield

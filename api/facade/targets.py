@@ -1,6 +1,7 @@
 """Scrape targets: the addresses at which a monitoring system reaches the agents, or the instances of a service.
 
-A loopback address means something different on every host, so it is a target only for a client on the same host.
+A loopback address means something different on every host, so it is a target only for a client on the same host. So
+is the address of a dial-only member.
 
 Prometheus sends its token to every agent that it discovers, so in a cluster with a CA, one without TLS is no target.
 """
@@ -29,7 +30,7 @@ class Target(NamedTuple):
 
 
 class AgentTargets(msgspec.Struct, frozen=True):
-    """The agents that a client can scrape, and the names of the members that it cannot."""
+    """The agents that a client can scrape, and the names of the members that it cannot, unless they are dial-only."""
 
     targets: list[Target]
     omitted: list[str]
@@ -56,7 +57,8 @@ def agent_targets(facade: Facade, client: str) -> Steps[AgentTargets]:
     )
     targets = yield from _locate(facade, (yield from read_instances(offers, lambda _: ())), client)
     listed = {target.instance.node.member_id for target in targets}
-    omitted = yield from gather(catalog.nodes(), lambda node: not node.is_external and node.member_id not in listed)
+    expected = (node for node in catalog.nodes() if not node.is_external and node.address.is_dialable)
+    omitted = yield from gather(expected, lambda node: node.member_id not in listed)
     # A scrape of a failed member would succeed if another one has taken over its address.
     in_use = {target.address for target in targets if not target.instance.node.is_failed}
     targets = yield from gather(targets, lambda one: not (one.instance.node.is_failed and one.address in in_use))
@@ -72,7 +74,7 @@ def service_targets(facade: Facade, name: str, tags: frozenset[str], client: str
 
 
 def _locate(facade: Facade, instances: Iterable[Instance], client: str) -> Steps[list[Target]]:
-    """Skip the instances that have no port, or a loopback address on another host than the client's.
+    """Skip the instances that have no port, or a loopback or private address on another host than the client's.
 
     In a cluster with a CA, also skip the agents without TLS.
     """
@@ -81,7 +83,10 @@ def _locate(facade: Facade, instances: Iterable[Instance], client: str) -> Steps
 
     def is_clients_host(node: CatalogNode) -> bool:
         if not is_loopback(client):
-            return bool(packed := pack_host(client)) and packed == pack_host(node.address.host)
+            packed = pack_host(client)
+            return node.address.is_dialable and bool(packed) and packed == pack_host(node.address.host)
+        if not (node.address.is_dialable and local.address.is_dialable):
+            return node.member_id == local.id
         return node.address.host == local.address.host or all(map(is_loopback, (node.address.host, local.address.host)))
 
     targets = []
@@ -91,9 +96,10 @@ def _locate(facade: Facade, instances: Iterable[Instance], client: str) -> Steps
         if not host or ((packed := pack_host(host)) and ip_address(packed).is_unspecified):
             host = instance.node.address.host
         is_local = is_loopback(host) or f".{host.lower()}".endswith((".localhost", ".localhost."))
+        is_private = not instance.node.address.is_dialable and pack_host(host) == instance.node.address.packed_host()
         is_agent = (service.id, service.name) == (METRICS_ID, AGENT_SERVICE)
         exposes_token = needs_tls and is_agent and ("scheme", "https") not in service.meta
-        if service.port and not exposes_token and (not is_local or is_clients_host(instance.node)):
+        if service.port and not exposes_token and (not (is_local or is_private) or is_clients_host(instance.node)):
             targets.append(Target(format_host_port(host, service.port), instance))
         yield
     return targets

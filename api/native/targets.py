@@ -174,7 +174,7 @@ def _path_labels(metrics_path: str) -> dict[str, str]:
 def _describe_omitted(names: Sequence[str]) -> str:
     more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
     return (
-        f"Prometheus cannot discover {', '.join(names[:NAMES_MAX])}{more}: "
+        f"Prometheus cannot discover {', '.join(names[:NAMES_MAX]) or 'dial-only members'}{more}: "
         "run each agent with --offer-metrics, an --http address that Prometheus can reach, and TLS if the cluster has "
         "a CA"
     )

@@ -84,10 +84,11 @@ def local_answer(facade: Facade) -> NomadMember:
 
 
 def alive_addresses(facade: Facade, region: str = "") -> Steps[JsonList]:
-    """Return the gossip addresses of the alive members, ordered by ID, optionally in one region."""
+    """Return the gossip addresses of the alive members that can be dialed, ordered by ID, optionally in one region."""
     found = (
         str(member.address) if member.serf_status is Status.ALIVE and region in ("", member.region) else ""
         for member in facade.members.all()
+        if member.address.is_dialable
     )
     return JsonList((yield from gather(found, bool)))
 

@@ -84,7 +84,7 @@ class NomadMonitor(Handlers):
         if named is not None:
             return
         aliases = {str(UUID(bytes=parse_ulid(local.id)))}
-        if leader_address(self._facade, query.text("region")) == str(local.address):
+        if self._facade.cluster.is_own_address(leader_address(self._facade, query.text("region"))):
             aliases.add("leader")
         if target not in aliases:
             raise InvalidRequest(f"{quote_input(target)} is not this node: send the request to that node's own agent")

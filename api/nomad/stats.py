@@ -24,7 +24,7 @@ def _nomad(facade: Facade) -> dict[str, str]:
     leader = leader_address(facade)
     return {
         "server": "true",
-        "leader": "true" if leader == str(facade.members.local().address) else "false",
+        "leader": "true" if facade.cluster.is_own_address(leader) else "false",
         "leader_addr": leader,
         "bootstrap": "false",
         "known_regions": str(len(facade.members.overview().leaders)),

@@ -5,7 +5,7 @@ final, and only a rejection by a holder of the cluster key affects readiness.
 
 A node that is alone dials every peer that it finds. A node with live peers dials only non-members that have peers too,
 which merges two groups. It leaves a lone node to dial for itself, because the side that accepts a join is the one that
-checks for a duplicate name and a free seat.
+checks for a duplicate name and a free seat. A dial-only node joins the others, but does not announce itself.
 """
 
 import logging
@@ -149,7 +149,8 @@ class Discovery:
                 search_ends_at = trio.current_time() + SEARCH_S
                 while tasks.child_tasks and location == self._locate() and index == interface_index(host):
                     self._changed = trio.Event()
-                    mdns.announce(is_alone=self._is_alone)
+                    if address.is_dialable:
+                        mdns.announce(is_alone=self._is_alone)
                     await trio.sleep(ALONE_PAUSE_S if self._is_alone else random.uniform(*MEMBER_PAUSE_S))
                     is_last = trio.current_time() >= search_ends_at
                     due_at = await self._round(mdns.peers())

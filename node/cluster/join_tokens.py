@@ -140,6 +140,11 @@ class JoinTokens:
         if self._is_away:
             raise InvalidRequest("this node has left its cluster or was revoked: create the join token on a member")
         engine = self._driver.engine
+        if not address and not engine.local.profile.address.is_dialable:
+            raise InvalidRequest(
+                "this node is dial-only, so new hosts cannot reach it: create the join token on a member that accepts "
+                "connections, or give an address at which they can reach this node"
+            )
         keyring = self._driver.keyring
         address = _check_address(address) if address else str(engine.local.profile.address)
         async with self._lock:

@@ -82,9 +82,9 @@ class Replacement:
             self._is_unconfirmed = self._presence.successor is not None
 
     async def _ask(self) -> list[Listing]:
-        newest_first = reversed(self._state.contacts)
+        newest_first = (one for one in reversed(self._state.contacts) if one.address.is_dialable)
         addresses = [one.address for one in sorted(newest_first, key=lambda one: one.missing_s or 0.0)]
-        if (successor := self._presence.successor) is not None:
+        if (successor := self._presence.successor) is not None and successor.is_dialable:
             addresses.insert(0, successor.address)
         return await self._inquiry.ask(addresses, self._presence.all_seeds, self._presence.resolve_seed)
 
@@ -155,7 +155,7 @@ class Replacement:
             await self._presence.announce_leave(stay=True, why="it was replaced", successor=successor)
 
     def _report(self, record: Record) -> Successor:
-        successor = Successor(record.id, record.address)
+        successor = Successor(record.id, record.address, record.address.is_dialable)
         _log.error("%s", successor.sentence)
         self._record_leave(f"left the cluster: replaced by the host at {record.address}")
         return successor

@@ -31,7 +31,9 @@ async def offer_metrics(facade: Facade, config: Config, http: Address | None, co
     """
     held = facade.services.service(METRICS_ID)
     wanted = None
-    if config.offer_metrics and not config.uses_tls and facade.keys.cluster_has_ca:
+    if config.offer_metrics and config.dial_only:  # not a warning, because the setting comes with a join token
+        _log.info("this node does not offer its metrics, because Prometheus cannot connect to a dial-only host")
+    elif config.offer_metrics and not config.uses_tls and facade.keys.cluster_has_ca:
         _log.warning(
             "offer_metrics has no effect, because the cluster has a CA and Prometheus would send its token to this "
             "node in cleartext: set http_tls_ca to the cluster's ca.pem"

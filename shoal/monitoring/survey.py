@@ -65,7 +65,7 @@ class Survey:
     sources: Sequence[Agent]
     """The agents from which Prometheus gets the list of targets. Empty if a lasting address is known to work."""
     omitted: Sequence[str]
-    """The names of the live members that Prometheus cannot discover."""
+    """The names of the live members that Prometheus cannot discover, except the dial-only ones, which it never can."""
     has_acl: bool
     has_operator_key: bool
     tls: Tls | None
@@ -97,6 +97,7 @@ def survey_cluster(
             "every agent that offers its metrics has failed: restart one, or run a live agent with --offer-metrics"
         )
     offering = {agent.id for agent in agents}
+    expected = [member for member in listing["members"] if not member.get("is_dial_only")]
     security = client.status()["security"]
     tls = None
     if any(agent.uses_tls for agent in agents):
@@ -110,7 +111,7 @@ def survey_cluster(
         cluster_id=listing["cluster_id"],
         agents=agents,
         sources=() if any(one.is_confirmed for one in lasting) else sources,
-        omitted=sorted(member["name"] for member in listing["members"] if member["id"] not in offering),
+        omitted=sorted(member["name"] for member in expected if member["id"] not in offering),
         has_acl=security["acl"],
         has_operator_key=security["operator_key"],
         tls=tls,

@@ -96,7 +96,7 @@ class _BaseNodes[N: blocking.Cluster | aio.Cluster | Node]:
         if is_missing(self._directory):
             raise NodeEnded("the test cluster has stopped: use it inside its `with` block")
         name = settings.get("name") or next(f"n{number}" for number in count(1) if f"n{number}" not in self._configs)
-        seeds = [_address(node) for node in self.alive[:SEEDS_MAX]]
+        seeds = [_address(node) for node in self.alive if not node.config.dial_only][:SEEDS_MAX]
         own: Given = {"name": name, "data_dir": self._directory / f"{name}.data", "join": seeds}
         config = Config.from_values({**self._shared, **own, **settings}, "shoal.testing")
         self._configs[name] = config

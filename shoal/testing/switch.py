@@ -12,6 +12,7 @@ import trio
 from shoal.embedding.trio_node import NODE_HOOKS, Node
 from shoal.protocol.address import Address
 from shoal.protocol.status import Status
+from shoal.protocol.ulid import MemberId
 
 RETRY_S = 0.1
 """How often a blocked dial checks whether the partition has healed."""
@@ -87,7 +88,7 @@ class Switch:
         port = Port(node, trio.lowlevel.current_trio_token(), _read_statuses(node))
         nursery.start_soon(port.follow_members)
         self._filter_traffic(node)
-        self._names[node.address] = name
+        self._names[node.address] = self._names[Address(*node.address)] = name  # these differ if it is dial-only
         self.ports.setdefault(name, port)
         try:
             yield
@@ -97,7 +98,9 @@ class Switch:
 
     def _filter_traffic(self, node: Node) -> None:
         send = node.driver.datagrams.send
+        forward = node.driver.send_through_gateways
         connect = node.streams.connect
+        reach = node.streams.reach
 
         def is_blocked(address: Address) -> bool:
             return self.separates(node.config.name, self._names.get(address, ""))
@@ -106,13 +109,26 @@ class Switch:
             if not is_blocked(to):
                 send(datagram, to)
 
-        async def connect_unless_blocked(address: Address, timeout_s: float) -> trio.SocketStream:
+        def forward_unless_blocked(to: MemberId, address: Address, datagram: bytes) -> None:
+            if not is_blocked(address):
+                forward(to, address, datagram)
+
+        async def wait_for_path(address: Address, timeout_s: float) -> None:
             deadline = trio.current_time() + timeout_s
             while is_blocked(address):
                 if trio.current_time() >= deadline:
                     raise TimeoutError(errno.ETIMEDOUT, "no response")
                 await trio.sleep(RETRY_S)
+
+        async def connect_unless_blocked(address: Address, timeout_s: float) -> trio.SocketStream:
+            await wait_for_path(address, timeout_s)
             return await connect(address, timeout_s)
 
+        async def reach_unless_blocked(to: MemberId | None, address: Address, timeout_s: float) -> trio.SocketStream:
+            await wait_for_path(address, timeout_s)
+            return await reach(to, address, timeout_s)
+
         node.driver.datagrams.send = send_unless_blocked  # type: ignore[method-assign]
+        node.driver.send_through_gateways = forward_unless_blocked
         node.streams.connect = connect_unless_blocked  # type: ignore[method-assign]
+        node.streams.reach = reach_unless_blocked  # type: ignore[method-assign]

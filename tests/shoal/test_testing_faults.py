@@ -186,3 +186,16 @@ def test_config_survives_pickling(tmp_path):
     assert (copy, copy.given, copy.addresses("dns")) == (config, config.given, config.addresses("dns"))
     with pytest.raises(TypeError):
         copy.tags["role"] = "web"
+
+
+async def test_partition_cuts_off_a_dial_only_node_although_its_link_stays_open():
+    async with testing.trio_cluster(1, lha_suspicion=False) as nodes:
+        device = await nodes.add(name="device", dial_only=True)
+        assert str(device.address) not in nodes.config().join
+        await nodes.wait_until(lambda: device.uplinks.gateways)
+        await nodes.partition(device)
+        assert (live(device), live(nodes["n1"])) == (["device"], ["n1"])
+        with pytest.raises(TimeoutError):
+            await nodes["n1"].streams.reach(device.local.id, device.address, 0.2)
+        await nodes.heal()
+        assert live(device) == ["device", "n1"]

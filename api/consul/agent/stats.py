@@ -42,7 +42,7 @@ def _consul(facade: Facade) -> dict[str, str]:
     return {
         "bootstrap": "false",
         "known_datacenters": str(len(catalog.datacenters())),
-        "leader": "true" if leader == str(facade.members.local().address) else "false",
+        "leader": "true" if facade.cluster.is_own_address(leader) else "false",
         "leader_addr": leader,
         "server": "true",
     }

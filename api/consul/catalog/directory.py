@@ -67,7 +67,8 @@ class Directory:
     def services_of(self, node: CatalogNode) -> list[Indexed[Service]]:
         """Return a node's services, including `consul`."""
         services = self._catalog.services_of(node)
-        return [*services] if node.is_external else [own_service(node), *services]
+        is_server = not node.is_external and node.address.is_dialable
+        return [own_service(node), *services] if is_server else [*services]
 
     def service_checks(self, name: str) -> Steps[list[ListedCheck]]:
         """Return all checks of a service, ignoring the case of its name."""

@@ -1,4 +1,7 @@
-"""The status routes. Shoal has no leader, so the oldest alive member of a datacenter stands in for one."""
+"""The status routes. Shoal has no leader, so the oldest alive member of a datacenter stands in for one.
+
+A dial-only member is neither a leader nor a peer, because clients dial those.
+"""
 
 from shoal.api.consul.answers import Texts
 from shoal.api.consul.handlers import json_response
@@ -28,7 +31,7 @@ class StatusRoutes(Handlers):
 
     @operation(None, DC, PRETTY, answer=Texts, remote=Remote.REJECTED)
     def peers(self, request: Request) -> Response:
-        """List the gossip addresses of the alive members in a datacenter."""
+        """List the gossip addresses of the alive members in a datacenter, except the dial-only ones."""
         query = request.query()
         require_sync(request, self._facade.catalog)
         datacenter = read_datacenter(self._facade.catalog, query)

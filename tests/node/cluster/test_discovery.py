@@ -2,15 +2,19 @@
 
 import sys
 import tomllib
+from contextlib import asynccontextmanager
 from importlib.metadata import version
+from types import SimpleNamespace
 
 import pytest
+import trio
 from packaging.requirements import Requirement
 
 from shoal.agent.dry_run import check_start
 from shoal.node.config.config import Config
 from shoal.node.startup import open_node
 from shoal.protocol.error import InvalidRequest
+from shoal.simulations.operations.cluster import simulate
 from tests.support import ROOT
 
 
@@ -46,3 +50,27 @@ def test_extra_allows_only_the_tested_series_of_zeroconf():
     major, minor, _ = tested.split(".")
     assert tested in allowed
     assert f"{major}.{int(minor) + 1}" not in allowed
+
+
+@pytest.mark.slow
+def test_a_dial_only_member_joins_those_it_hears_and_does_not_announce_itself(monkeypatch):
+    announced = {}
+
+    @asynccontextmanager
+    async def open_mdns(host, name, instance, address, on_change):
+        yield SimpleNamespace(
+            announce=lambda is_alone: announced.update({address: is_alone}),
+            peers=lambda: {one: is_alone for one, is_alone in announced.items() if one != address},
+            run_queries=trio.sleep_forever,
+        )
+
+    async def main(cluster):
+        server = await cluster.add(discover="prod")
+        await trio.sleep(5)
+        await cluster.add(join=[], discover="prod", dial_only=True)
+        await cluster.converge()
+        assert list(announced) == [server.node.address]
+
+    monkeypatch.setattr("shoal.node.cluster.discovery.open_mdns", open_mdns)
+    monkeypatch.setattr("shoal.node.cluster.discovery.interface_index", lambda host: 1)
+    simulate(main)

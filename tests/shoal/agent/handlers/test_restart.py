@@ -3,7 +3,7 @@
 import json
 import subprocess
 import sys
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -185,3 +185,16 @@ main()
         finally:
             process.terminate()
     assert process.returncode == 0
+
+
+@pytest.mark.slow
+async def test_restart_reports_no_departure_of_a_dial_only_member():
+    handler = f"member-join,member-leave,member-failed={RECORD}"
+    async with AsyncExitStack() as stack:
+        server = await stack.enter_async_context(open_node(settings("n0")))
+        joining = {"join": [str(server.address)], "key_file": Path("n0", run.KEY_FILE_NAME)}
+        await stack.enter_async_context(open_node(settings("n2", dial_only=True, **joining)))
+        for starts in (1, 2):
+            async with agent(handler, **joining):
+                await until(lambda starts=starts: len(events_of("n2")) >= starts, WAIT_S)
+    assert [line.partition(":")[0] for line in events_of("n2")] == ["member-join", "member-join"]
