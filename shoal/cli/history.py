@@ -13,6 +13,7 @@ from shoal.api.native.answers import JournalAnswer, JournalEntryAnswer
 from shoal.cli.completion import complete_members
 from shoal.cli.output import STATUS_STYLES, UNKNOWN, format_duration, print_json, print_text, read_time
 from shoal.cli.session import Session, agent_command
+from shoal.node.journal.entry import clip
 from shoal.protocol.escape import escape
 
 PAGE_MAX = 1_000
@@ -90,7 +91,7 @@ def _opening_states(answer: JournalAnswer, name: str, until: str) -> Iterator[Jo
         return
     blind = {state["datacenter"] for state in answer["states"] if not state["name"]}
     for state in answer["states"]:
-        if state["name"] != name.lower():
+        if state["name"] != clip(name.lower()):
             continue
         datacenter = state["datacenter"]
         status = "unknown" if blind & {"*", datacenter} else state["status"]

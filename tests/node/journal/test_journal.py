@@ -12,7 +12,18 @@ import trio
 from shoal.node.config.config import Config
 from shoal.node.config.parse import ConfigError
 from shoal.node.journal import journal as module
-from shoal.node.journal.entry import ADMIN, BUDGETS, CHECK, MEMBER, ROUTINE, Entry, Observation, Search
+from shoal.node.journal.entry import (
+    ADMIN,
+    BUDGETS,
+    CHECK,
+    MEMBER,
+    ROUTINE,
+    STATE,
+    STATE_EVENT,
+    Entry,
+    Observation,
+    Search,
+)
 from shoal.node.runtime.host import Host
 from shoal.simulations.operations import simulate
 from tests.node.journal.harness import MIB, add, read, start
@@ -258,6 +269,19 @@ async def test_an_older_file_that_cannot_be_written_has_no_states_so_far(path):
     page = await journal.search(Search(["service"], 1, with_states=True))
     assert page.states == {}
     assert page.states_at >= began
+
+
+@pytest.mark.parametrize("name", ["web", "é" * 200], ids=["short", "truncated"])
+async def test_a_range_begins_with_the_state_that_a_service_had_then(path, name):
+    journal = start(path)
+    began = time.time()
+    for at, previous, status in ((began + 10, "", "down"), (began + 30, "down", "passing")):
+        entry = Entry(STATE, at, STATE_EVENT, name, "", status=status, previous=previous, datacenter="dc1")
+        journal.record(Observation(entry))
+    await journal.flush()
+    page = await journal.search(Search(["service"], 10, since=began + 20, with_states=True))
+    (entry,) = page.entries
+    assert {name: state for (name, _), state in page.states.items() if name} == {entry["name"]: "down"}
 
 
 @pytest.mark.parametrize(

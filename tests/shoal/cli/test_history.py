@@ -7,6 +7,7 @@ from datetime import datetime
 import pytest
 
 from shoal.cli.history import _as_timestamp
+from shoal.node.journal.entry import clip
 
 TIME = "2026-11-21T02:28:23.369Z"
 ENTRY = {"time": TIME, "kind": "admin", "event": "leave", "name": "n\x1b1", "text": "left", "via": "POST /"}
@@ -46,6 +47,12 @@ def test_a_range_opens_with_the_state_of_the_named_service(agent, run, blind, st
     _, line = run("history", "Web", "--since", "1h").stdout.splitlines()
     assert line.endswith(f"web was {state} in dc1 at this time")
     assert run("history", "web", "--since", "2020-01-01", "--until", "2020-01-02").stdout == ""
+
+
+def test_a_name_that_the_journal_truncates_has_its_opening_state(run, agent):
+    name = "é" * 200
+    respond(agent, states=[{"name": clip(name), "datacenter": "dc1", "status": "down"}], states_at=TIME)
+    assert "was down in dc1 at this time" in " ".join(run("history", name, "--since", "1h").stdout.split())
 
 
 @pytest.mark.parametrize("text", ["0:00", "12:30", "23:59:59"])
