@@ -1,5 +1,7 @@
 """How the member list, `explain` and the status show dial-only members."""
 
+from unittest import mock
+
 import pytest
 import trio
 
@@ -10,9 +12,9 @@ from shoal.embedding.view import MembersView
 from shoal.protocol.address import Address, PrivateAddress
 from shoal.protocol.catalog.service import Service
 from shoal.protocol.status import Status
-from shoal.protocol.wire.statement import CAN_FORWARD, CAPABILITIES
+from shoal.protocol.wire.statement import CAN_FORWARD, CAPABILITIES, COUNTS_FACTS
 from tests.api.http_client import fetch, fetch_app, make_app
-from tests.api.memory_node import MemoryNode, identity, member_id, token_of
+from tests.api.memory_node import CREATED_AT, MemoryNode, identity, member_id, token_of
 from tests.api.native.test_status import PATH, findings, reporting
 from tests.node.cut_off import lose, regain
 
@@ -243,3 +245,15 @@ async def test_unreachable_service_is_not_named_without_its_scope(view):
     view.add_remote("n4", Service("camera", "camera", port=80))
     headers = {"Authorization": f"Bearer {token_of(Scope.NODE_READ)}"}
     assert (await fetch_app(make_app(view, acl=True), "GET", PATH, headers=headers)).json["findings"] == []
+
+
+@pytest.mark.parametrize("has_first_record", [True, False])
+async def test_record_that_names_gateways_may_overtake_the_facts_of_a_new_device(has_first_record):
+    view = MemoryNode(3)
+    with mock.patch.object(view, "receive", view.receive if has_first_record else mock.Mock()):
+        view.add_member(4, address=private(4), capabilities=CAPABILITIES | COUNTS_FACTS)
+    view._records[4]["fact_version"] = CREATED_AT + 10
+    view.change_member(4, address=private(4, 2))
+    assert not view.node.is_partial
+    view.set_status(4, Status.SUSPECT)  # its facts may never come
+    assert view.node.is_partial
