@@ -4,7 +4,8 @@ FILE is a .tar.xz with:
 
     n1/            the data directory of a killed agent that had joined with a join token. It has a journal, a live, a
                    failed and a left member, inherited settings, join tokens and cluster tokens. The newest journal
-                   entries are only in `journal.db-spool`. After 0.12.0, the journal also has states of services
+                   entries are only in `journal.db-spool`. After 0.12.0, the journal also has states of services, and
+                   the failed member is dial-only
     n1.backup      a backup, taken while that agent ran
     expected.json  the time of the kill, token secrets, what the agent served just before, the spooled entries and the
                    stored peer states
@@ -34,13 +35,14 @@ ADDRESSES = {name: f"127.0.0.1:{port}" for port, name in enumerate(("n1", "issue
 """The ports are below those that the kernel and the other tests allocate."""
 SHARED = "--acl --cluster-tokens --region north --datacenter attic --reap-after 48h --restart-grace 1s"
 KINDS = ("member", "service", "check", "admin", "agent")
-MEMBER_FIELDS = ("id", "address", "status", "tags")
+MEMBER_FIELDS = ("id", "address", "status", "tags", "is_dial_only")
 SPOOLED_FIELDS = ("event", "name", "text", "id", "node")
 
 
 def members(get: Callable[[str], Any]) -> dict[str, Any]:
     """Return the members by name, given a function that fetches JSON."""
-    return {one["name"]: {key: one[key] for key in MEMBER_FIELDS} for one in get("/v1/cluster/members")["members"]}
+    listed = get("/v1/cluster/members")["members"]
+    return {one["name"]: {key: one[key] for key in MEMBER_FIELDS if key in one} for one in listed}
 
 
 def tokens(get: Callable[[str], Any]) -> dict[str, Any]:
@@ -118,7 +120,9 @@ def fill(stack: ExitStack) -> dict[str, Any]:
     command(agent, f"join-token revoke {join['revoked']['id']}")
     command(agent, f"token revoke {api['revoked']['id']}")
 
-    crashed, retired = (start(name, f"--join-token {join['used']['token']}") for name in ("crashed", "retired"))
+    joining = f"--join-token {join['used']['token']}"
+    crashed = start("crashed", f"{joining} --dial-only" if "dial-only" in succeed("agent --help") else joining)
+    retired = start("retired", joining)
     call(crashed, "PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80, "Check": {"TTL": "1h"}})
     wait_until("the service arrives", lambda: get("/v1/catalog/service/web"))
     call(crashed, "PUT", "/v1/agent/check/pass/service:web")

@@ -20,3 +20,11 @@ def test_agent_without_tls_is_no_source(run: Run, agent: FakeAgent, tmp_path: Pa
 
     agent.answer("GET /v1/cluster/targets", [target(1)])
     assert "--http-tls-ca" in run("config", "monitoring").stderr
+
+
+def test_dial_only_member_is_not_missed(run: Run, agent: FakeAgent, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    describe_cluster(agent, [target(1)], acl=True)
+    members = member(f"{1:026}", "n1"), member(f"{2:026}", "n2", is_dial_only=True), member(f"{3:026}", "n3")
+    agent.answer("GET /v1/cluster/members", listing(*members))
+    assert "cannot discover n3:" in run("config", "monitoring").stderr
