@@ -27,7 +27,7 @@ SIMULATED_SETTINGS = frozenset({
     "dns_domains", "dns_node_ttl", "dns_service_ttls", "dns_negative_ttl", "dns_only_passing", "dns_a_record_limit",
     "dns_truncate", "journal_max_age", "journal_max_size", "enable_script_checks", "lha_probe", "lha_suspicion",
     "buddy", "stream_fallback", "coordinates", "final_probe", "corroborate", "piggyback_probe", "watch_connections",
-    "revocation_operator_key", "ephemeral", "enable_local_script_checks",
+    "revocation_operator_key", "ephemeral", "enable_local_script_checks", "dial_only",
 })  # fmt: skip
 """The others concern a real host: its name, files, listeners, seeds, logs and programs."""
 

@@ -23,7 +23,7 @@ from shoal.simulations.scripting.lookups import Lookups
 from shoal.simulations.scripting.node_names import NodeNames
 from shoal.simulations.scripting.tally import SAMPLE_S, Tally, to_seconds
 from shoal.simulations.scripting.timeline import Timeline
-from shoal.simulations.scripting.truth import NONE, Instance, Offers, find_reach
+from shoal.simulations.scripting.truth import NONE, Instance, Offers, Reach, find_reach
 
 IN_FLIGHT_S = 1.0
 """For this long, a registration that has not reached every node is no fault's doing."""
@@ -48,7 +48,7 @@ class Observer:
             self.watch(machine)
         self._names = NodeNames()
         self._names.update(cluster.machines)
-        self._reach = find_reach(self._machines, cluster.links)
+        self._reach = self._find_reach(self._machines)
         self._tallies = [Tally(0, 0.0, "before the first fault")]
         self._taken_down_by: dict[str, Tally] = {}
         self._lost_by: dict[Pair, Tally] = {}
@@ -79,6 +79,10 @@ class Observer:
         machine.on_start.append(partial(self._subscribe, machine))
         if machine.is_running:
             self._subscribe(machine)
+
+    def _find_reach(self, working: Collection[str]) -> Reach:
+        behind_nat = {name for name, machine in self._machines.items() if machine.is_behind_nat}
+        return find_reach(working, self._links, behind_nat)
 
     @property
     def now(self) -> float:
@@ -111,7 +115,7 @@ class Observer:
 
         before = self._reach
         working = [name for name in self._machines if name in up or (name in before and name not in down)]
-        self._reach = find_reach(working, self._links)
+        self._reach = self._find_reach(working)
         for pair in [pair for pair in self._unaware if pair[0] not in self._reach]:
             self._unaware.remove(pair)
             self._changed_by[pair].unaware_count -= 1  # a node that is down need not notice

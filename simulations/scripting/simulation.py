@@ -481,7 +481,8 @@ async def _each(hosts: list[operations.Machine], action: Callable[[operations.Ma
 
 async def _start_all(hosts: list[operations.Machine], seeds: list[operations.Machine]) -> None:
     with trio.CancelScope(shield=True):  # the result already counts the machines as up
-        await _each(hosts, lambda host: host.start(seeds[:SEED_COUNT]))
+        dialable = [seed for seed in seeds if not seed.is_behind_nat]
+        await _each(hosts, lambda host: host.start(dialable[:SEED_COUNT]))
 
 
 async def _terminate(host: operations.Machine) -> None:

@@ -44,7 +44,7 @@ class Topology:
         has_zones = len(self.settings_by_zone) > 1
         for source, target in product(self._cluster.machines, repeat=2):
             is_near = has_zones and self.zones[source.name] == self.zones[target.name]
-            source.interface.paths[target.address] = WITHIN_ZONE if is_near else self._between_zones
+            source.interface.paths[target.public_address] = WITHIN_ZONE if is_near else self._between_zones
         for one, other, change in self._path_changes:
             self._apply_path_change(one, other, change)
         self._apply_faults()
@@ -77,10 +77,10 @@ class Topology:
 
     def _apply_path_change(self, one: str, other: str, change: PathChange) -> None:
         pairs = list(product(self.machines(one), self.machines(other)))
-        paths = [change(source.interface.paths[target.address]) for source, target in pairs]
+        paths = [change(source.interface.paths[target.public_address]) for source, target in pairs]
         for (source, target), path in zip(pairs, paths, strict=True):
-            source.interface.paths[target.address] = path
-            target.interface.paths[source.address] = path
+            source.interface.paths[target.public_address] = path
+            target.interface.paths[source.public_address] = path
 
     def _apply_faults(self) -> None:
         links = self._cluster.links

@@ -12,10 +12,12 @@ Reach = dict[str, frozenset[str]]
 """For each working machine, those that it can reach, including itself."""
 
 
-def find_reach(working: Collection[str], links: Links) -> Reach:
+def find_reach(working: Collection[str], links: Links, behind_nat: Collection[str] = ()) -> Reach:
     """Return who can exchange packets in both directions, directly or through one other machine."""
 
     def are_linked(one: str, other: str) -> bool:
+        if one != other and one in behind_nat and other in behind_nat:
+            return False
         return one == other or (links.passes(one, other, "udp") and links.passes(other, one, "udp"))
 
     neighbors = {one: frozenset(other for other in working if are_linked(one, other)) for one in working}

@@ -137,3 +137,21 @@ def test_warnings_are_an_outage_if_dns_omits_them(only_passing):
     result = simulate(script, dns_only_passing=only_passing)
     assert result.value == (not only_passing)
     assert result.outages["web"] == pytest.approx(10 * only_passing, abs=0.3)
+
+
+def test_dial_only_zone_is_behind_nat_and_needs_a_server():
+    async def script(sim):
+        await sim.add(zone="b")
+        await trio.sleep(5)
+        began = sim.now
+        await sim["b1"].node.send("b3", b"x")
+        assert sim.now - began == pytest.approx(0.2, abs=0.01), "both directions pass through the other zone"
+        await sim.crash("a1")
+        await trio.sleep(20)
+        assert len(sim["b1"].node.members("alive")) == 4
+        await sim.crash("a2")
+        await trio.sleep(60)
+        assert len(sim["b1"].node.members("alive")) == 1
+
+    result = simulate(script, {"a": 2, "b": 2}, latency="50ms", jitter=0, zone_settings={"b": {"dial_only": True}})
+    assert not result.false_verdicts
