@@ -78,6 +78,8 @@ PROMPT_DETECTION = 12
 """The same with a link timeout, which promises the speed of the profile, for a node that has a working peer."""
 LINK_RECOVERY = 3
 """For refutations to cross a link that is back. With `EARLY`, a link timeout of 30 s must cover an outage of 25 s."""
+RELINK = 5
+"""For a dial-only member to replace its links, and for the others to hear of that. It may not be failed meanwhile."""
 OLD_VERDICT = 25
 """After this and the configured timeouts, a failure is too old to be a suspicion for a node that first hears of it."""
 

@@ -99,6 +99,8 @@ class Bystanders:
         if reported_at < truth.stepped_at + truth.seconds(bounds.SPREAD):
             return True
         named = [member for member in truth.members if member.name in finding["members"]]
+        if finding["kind"] == "service-unreachable":
+            return any(member.is_device for member in named)
         if any(member.is_bystander for member in named):
             return True
         dead = [one for one in truth.members if not one.has_process and not one.is_bystander]

@@ -19,6 +19,7 @@ The first part gives the profile, the initial number of nodes, and any of these 
     dc2=n3,n4          These machines, present or future, are in the datacenter dc2. The others are in dc1.
     dc3=n5             Likewise.
     ephemeral=n3,n4    These machines, present or future, run with `--ephemeral`.
+    dial-only=n3,n4    These run with `--dial-only`, each behind a router of its own. They are nobody's seeds.
     no-services=n1     These start without any service.
     bystander=n5       These offer no service. Their troubles must not affect the other machines.
 
@@ -67,6 +68,7 @@ MACHINE_LISTS = {
     "dc2": "in_dc2",
     "dc3": "in_dc3",
     "ephemeral": "ephemeral",
+    "dial-only": "devices",
     "no-services": "without_services",
     "bystander": "bystanders",
 }
@@ -149,6 +151,9 @@ class Operation(StrEnum):
     STOP_THEN_LEAVE = "stop-then-leave"
     STALL_HANDLERS = "stall-handlers"
     RETAG_HANDLERS = "retag-handlers"
+    NAT_RESET = "nat-reset"
+    NAT_DROP = "nat-drop"
+    NAT_RENUMBER = "nat-renumber"
     WAIT = "wait"
 
 
@@ -229,6 +234,8 @@ DISK_OPERATIONS = (
 """The same for those of `disk_episodes`."""
 HANDLER_OPERATIONS = (Operation.STOP_THEN_LEAVE, Operation.STALL_HANDLERS, Operation.RETAG_HANDLERS)
 """The same for those of `handler_episodes`."""
+ROUTER_OPERATIONS = (Operation.NAT_RESET, Operation.NAT_DROP, Operation.NAT_RENUMBER)
+"""The same for those that `device_episodes` adds to a history of any kind."""
 NEED_WORKING_DISK = (
     *WRITES,
     *DECLARATIONS,
@@ -325,6 +332,7 @@ class History:
     has_balancers: bool = False
     without_services: tuple[str, ...] = ()
     handler_queue: int | None = None
+    devices: tuple[str, ...] = ()
 
     @property
     def has_wrong_clocks(self) -> bool:

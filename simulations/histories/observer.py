@@ -218,6 +218,8 @@ class Observer:
             timeout_s = truth.timeouts.host_timeout_s
         if not is_refused and not truth.accepts(member, self.member) and not self._neighbors_of(member):
             timeout_s = max(timeout_s, self._link_timeout_s(member) - truth.seconds(bounds.LINK_RECOVERY))
+        if member.is_device and member.state is State.EXITED:  # its gateways may have seen it exit
+            timeout_s = min(timeout_s, truth.timeouts.restart_grace_s)
         outage.timeout_s = min(outage.timeout_s, timeout_s)
 
     def _recovery_s(self, member: Member) -> float | None:

@@ -69,7 +69,8 @@ class OldDisks:
         others = [one for one in running if one is not disk.replacement]
         is_known = all(self._ledger.nodes[one].status_of(disk.replacement) == "alive" for one in others)
         has_links = all(truth.has_both(one, disk.replacement) for one in others) and not truth.is_lossy
-        return was_away and is_replaced and is_known and has_links
+        has_seed = any(not one.is_device for one in running)
+        return was_away and is_replaced and is_known and has_links and has_seed
 
     async def boot(self, member: Member) -> None:
         """Boot a machine's old disk twice on a new machine, which ends up off and empty."""
@@ -91,7 +92,7 @@ class OldDisks:
         nodes = {one: self._machine(one.name) for one in self._truth.running}
         joins_before = {one: await _count_joins(machine, disk.member) for one, machine in nodes.items()}
         self._oracle.counts["boots of a replaced host"] += 1
-        await old.start(nodes.values())
+        await old.start(machine for machine in nodes.values() if not machine.is_behind_nat)
         datacenter = disk.member.datacenter
         names = [f"{disk.member.name}.node", f"{disk.member.service}.service", f"{SHARED_SERVICE}.service"]
         is_undisturbed = True

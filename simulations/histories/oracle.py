@@ -29,6 +29,7 @@ A violation is named after its promise, and the way in which that was broken:
     maintenance  A host that is down in maintenance raises no finding for an hour. See `maintenance`.
     disk         A failing disk decides the response to a change, never its effect. See `disks` and `disk_steps`.
     drill        When the hosts of a service lose power at the end of a history, the survivors page. See `drill`.
+    private      Nobody sends to the private address of a dial-only member.
     true-status  Status is healthy only when the cluster is, and always when it is. See `true_status`.
 """
 

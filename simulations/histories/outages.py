@@ -15,7 +15,7 @@ from math import inf
 from shoal.simulations.histories import bounds
 from shoal.simulations.histories.alarms import Service
 from shoal.simulations.histories.expectations import NEVER, Expectations
-from shoal.simulations.histories.history import PAGING_OPERATIONS, Operation, Step
+from shoal.simulations.histories.history import PAGING_OPERATIONS, ROUTER_OPERATIONS, Operation, Step
 from shoal.simulations.histories.truth import Member, State, Truth
 
 KEEPERS_MIN = 2
@@ -33,6 +33,7 @@ _ORDERLY_OPERATIONS = (
     Operation.PRUNE,
     Operation.HEAL,
     *PAGING_OPERATIONS,
+    *ROUTER_OPERATIONS,
 )
 """What may happen to the hosts that are no bystanders."""
 _BYSTANDER_OPERATIONS = (

@@ -25,6 +25,7 @@ from shoal.simulations.histories.history import (
     DECLARATIONS,
     NEED_WORKING_DISK,
     NODES_MAX,
+    ROUTER_OPERATIONS,
     SHARED_SEED_COUNT,
     WRITES,
     History,
@@ -122,6 +123,9 @@ class Site(Protocol):
 class SimulatedSite(Site, Protocol):
     """What only the simulation offers."""
 
+    strays: Counter[tuple[str, str]]
+    """The packets to the private address of a device, by sender and address."""
+
     def distribute_key(self, name: str) -> None:
         """Copy a node's key file to all machines, present and future, for their next start."""
 
@@ -188,6 +192,7 @@ class Runner:
         async with trio.open_nursery() as self._watchers:
             try:
                 await self._run(until_rule)
+                self._check_strays()
             finally:
                 self._watchers.cancel_scope.cancel()
                 for member in self._truth.members:
@@ -327,6 +332,10 @@ class Runner:
             reply = await self._machines[member.name].http(f"/v1/cluster/journal?kind=member&since={quiet_s}s")
             self.oracle.check_journal(member, reply.json()["entries"])
 
+    def _check_strays(self) -> None:
+        for name, address in self._site.strays if isinstance(self._site, SimulatedSite) else ():
+            self.oracle.report(self._truth.current[name], [("private/dialed", f"the node has sent to {address}")])
+
     def _members_with_journals(self) -> list[Member]:
         return [member for member in self._truth.running if member.disk_fault is None]
 
@@ -396,6 +405,7 @@ class Runner:
             Operation.STALL_HANDLERS: (partial(self._stall_handlers, seconds=step.amount),),
             Operation.RETAG_HANDLERS: (self._retag_handlers,),
             **dict.fromkeys(DECLARATIONS, (partial(self._paging.declare, step=step),)),
+            **dict.fromkeys(ROUTER_OPERATIONS, (partial(self._upset_router, operation=operation),)),
         }
         whole_steps: dict[Operation, Callable[[], Awaitable[None]]] = {
             Operation.ADD: self._add,
@@ -449,9 +459,10 @@ class Runner:
         """Start a new machine at the address of another. That one is powered off, and would return at a new address."""
         await self._lose(member)
         if successor := self._add_member():
-            successor.host = member.host
-            await self._renumber(member)
-            self._simulated_machine(successor.name).renumber(successor.host)
+            if member.is_device == successor.is_device:  # otherwise they are on different networks
+                successor.host = member.host
+                await self._renumber(member)
+                self._simulated_machine(successor.name).renumber(successor.host)
             await self._start(successor)
 
     def _add_member(self, *, is_witness: bool = False) -> Member | None:
@@ -465,6 +476,7 @@ class Runner:
         member = Member(name, host, self._history.datacenter_of(name))
         member.is_bystander = name in self._history.bystanders
         member.is_ephemeral = name in self._history.ephemeral
+        member.is_device = name in self._history.devices
         if member.is_bystander or is_witness or name in self._history.without_services:
             member.instances[SHARED_SERVICE].clear()
             self._simulated_machine(name).services = []
@@ -473,7 +485,7 @@ class Runner:
 
     async def _add_witness(self) -> None:
         """Start a machine without services for the drill. The seeds that the history would give it may be gone."""
-        seeds = [self._machines[member.name] for member in self._truth.running]
+        seeds = [self._machines[member.name] for member in self._truth.running if not member.is_device]
         self._ledger.begin_step(may_interfere=True)
         if member := self._add_member(is_witness=True):
             self.timeline.append(Moment(self._truth.now, "", "step", f"add {member.name} as a witness"))
@@ -488,7 +500,8 @@ class Runner:
             return [] if member.name == "n1" else [self._machines["n1"]]
         if member.has_joined and not self._history.is_seeded:
             return []
-        return [self._machines[name] for name in self._truth.current if name != member.name]
+        servers = [name for name, one in self._truth.current.items() if not one.is_device]
+        return [self._machines[name] for name in servers if name != member.name]
 
     async def _start(self, member: Member, seeds: Sequence[Seed] = ()) -> None:
         if member.has_process:
@@ -578,6 +591,17 @@ class Runner:
     async def _renumber(self, member: Member) -> None:
         self._machines[member.name].renumber()
         member.host = self._machines[member.name].address
+
+    async def _upset_router(self, member: Member, operation: Operation) -> None:
+        if not member.is_device:
+            return
+        self._advance()
+        self._truth.uplinks[member].cut()
+        machine = self._simulated_machine(member.name)
+        if operation is Operation.NAT_RENUMBER:
+            machine.change_public_address()
+        else:
+            machine.lose_mappings(is_silent=operation is Operation.NAT_DROP)
 
     async def _pause(self, member: Member) -> None:
         if member.state is State.RUNNING:
@@ -694,6 +718,8 @@ class Runner:
         member = self._add_member()
         self._advance()
         if not (member and issuer and issuer.state is State.RUNNING and self._truth.has_tcp(member, issuer)):
+            return
+        if issuer.is_device:  # it can be nobody's seed
             return
         machine = self._machines[member.name]
         site.give_key(member.name, is_retired=True)

@@ -117,7 +117,14 @@ class TrueStatus:
                 crashes = Counter({member.name: member.crash_count for member in members})
                 counts = crashes | node.failure_counts
                 return all(counts[name] >= FAILURES_OF_FLAPPING for name in finding["members"])
-        return False
+        return self._is_true_of_devices(node, finding)
+
+    def _is_true_of_devices(self, node: Observer, finding: Any) -> bool:
+        named = [one for one in (node.member, *node.paths.connected) if one.name in finding["members"]]
+        devices = [member for member in named if member.is_device]
+        if finding["kind"] == "service-unreachable":
+            return any(set(device.services).intersection(finding["services"]) for device in devices)
+        return finding["kind"] == "no-gateway" and not all(self._truth.uplinks[one].has_link for one in devices)
 
 
 def _may_end_quietly(member: Member) -> bool:

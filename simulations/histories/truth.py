@@ -1,15 +1,18 @@
 """What really happens: which processes run, which links work, and what was registered."""
 
+from collections import defaultdict
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from functools import partial
 from itertools import permutations
 from math import inf
 
-from shoal.simulations.histories.bounds import DURABLE_S, Timeouts
+from shoal.simulations.histories.bounds import DURABLE_S, RELINK, Timeouts
 from shoal.simulations.histories.disk_fault import DiskFault
+from shoal.simulations.histories.uplinks import Uplinks
 from shoal.simulations.histories.view import Instance, View
-from shoal.simulations.operations.links import Links
+from shoal.simulations.operations.links import Links, Transport
 from shoal.simulations.operations.machine import (
     CHANGING_SERVICE,
     DEPLOYED_SERVICE,
@@ -40,6 +43,8 @@ class Member:
     has_sidecar: bool = False
     is_ephemeral: bool = False
     is_bystander: bool = False
+    is_device: bool = False
+    """Whether it is dial-only and behind NAT. The other members are servers."""
     started_at: float = 0.0
     seeds: frozenset[str] = frozenset()
     """The addresses that its latest process was told to join."""
@@ -157,6 +162,9 @@ class Truth:
         self.paths: dict[Member, Paths] = {}
         """For each member that has a process."""
         self.links = links
+        self.uplinks: defaultdict[Member, Uplinks[Member]] = defaultdict(partial(Uplinks, self.seconds(RELINK)))
+        """For each device."""
+        self._either: set[tuple[Member, Member]] = set()
         self._tcp: set[tuple[Member, Member]] = set()
         self._udp: set[tuple[Member, Member]] = set()
 
@@ -180,10 +188,53 @@ class Truth:
     def advance(self, now: float) -> None:
         """Set the time, and find the paths."""
         self.now = now
+        self._advance_uplinks()
         pairs = list(permutations(self.members, 2))
-        self._tcp = {(one, other) for one, other in pairs if self.links.passes(one.name, other.name, "tcp")}
-        self._udp = {(one, other) for one, other in pairs if self.links.passes(one.name, other.name, "udp")}
+        self._tcp = {pair for pair in pairs if self._has_path(*pair, "tcp")}
+        self._udp = {pair for pair in pairs if self._has_path(*pair, "udp")}
+        self._either = self._tcp | self._udp | {pair for pair in pairs if self._may_have_path(*pair)}
         self.paths = {member: self._find_paths(member) for member in self.members if member.has_process}
+
+    def _advance_uplinks(self) -> None:
+        servers = [member for member in self.running if not member.is_device]
+        for device in (member for member in self.members if member.is_device):
+            candidates = frozenset(server for server in servers if self._passes(device, server, "tcp"))
+            uplinks = self.uplinks[device]
+            uplinks.advance(self.now, candidates, is_running=device.state is State.RUNNING)
+            if device.state in (State.OFF, State.PAUSED) or device.started_at == self.now:
+                uplinks.cut()
+
+    def _passes(self, one: Member, other: Member, transport: Transport) -> bool:
+        return self.links.passes(one.name, other.name, transport)
+
+    def _has_path(self, one: Member, other: Member, transport: Transport) -> bool:
+        """Return whether a transport is sure to work between two members, in both directions."""
+        if not (one.is_device or other.is_device):
+            return self._passes(one, other, transport)
+        return self._can_send(one, other, transport) and self._can_send(other, one, transport)
+
+    def _can_send(self, sender: Member, receiver: Member, transport: Transport) -> bool:
+        if not receiver.is_device:
+            return self._passes(sender, receiver, transport)
+        uplinks = self.uplinks[receiver]
+        # Datagrams are lost while a device replaces its links. It stays reachable, since streams can wait for that.
+        if transport == "udp" and not uplinks.has_link:
+            return False
+        is_own_gateway = sender.state is not State.RUNNING and self._passes(sender, receiver, "tcp")
+        if is_own_gateway and not sender.is_device:  # its port answers the device, if at all
+            return True
+        return uplinks.has_gateway(lambda gateway: self._passes(sender, gateway, transport))
+
+    def _may_have_path(self, one: Member, other: Member) -> bool:
+        """Return whether anything can get from a device to another member, if it has chosen the right gateways."""
+        if one.is_device and other.is_device:
+            return any(
+                self._may_have_path(sender, gateway)
+                for sender, receiver in ((one, other), (other, one))
+                for gateway in self.uplinks[receiver].candidates
+            )
+        has_device = one.is_device or other.is_device
+        return has_device and (self._passes(one, other, "tcp") or self._passes(one, other, "udp"))
 
     def has_tcp(self, one: Member, other: Member) -> bool:
         return (one, other) in self._tcp
@@ -195,7 +246,8 @@ class Truth:
         return self.has_tcp(one, other) and self.has_udp(one, other)
 
     def has_either(self, one: Member, other: Member) -> bool:
-        return self.has_tcp(one, other) or self.has_udp(one, other)
+        """Return whether any packets may pass. With a device, that does not mean that either transport must work."""
+        return (one, other) in self._either
 
     def find_udp_group(self, member: Member) -> frozenset[Member]:
         """Return a member and the running ones to which a chain of UDP links leads, whether it knows them or not."""
@@ -206,17 +258,20 @@ class Truth:
         return _follow(member, members, self.has_either)
 
     def refuses(self, member: Member, node: Member) -> bool:
-        """Return whether a member's port refuses a node's connections."""
-        return member.state is State.EXITED and not member.has_sidecar and self.has_tcp(node, member)
+        """Return whether a member's port refuses a node's connections. For a device, its gateways do that."""
+        is_refusing = self.uplinks[member].has_witnesses if member.is_device else not member.has_sidecar
+        return member.state is State.EXITED and is_refusing and self.has_tcp(node, member)
 
     def accepts(self, member: Member, node: Member) -> bool:
         """Return whether a member's port accepts a node's connections, although no process responds."""
+        if member.is_device:  # nobody can dial that port
+            return False
         is_proxied = member.state is State.EXITED and member.has_sidecar
         return (is_proxied or member.state is State.PAUSED) and self.has_tcp(node, member)
 
     def _find_paths(self, node: Member) -> Paths:
         def can_talk(one: Member, other: Member) -> bool:
-            return self.has_either(one, other) and _are_acquainted(one, other)
+            return (self.has_tcp(one, other) or self.has_udp(one, other)) and _are_acquainted(one, other)
 
         def can_sync(one: Member, other: Member) -> bool:
             return self.has_tcp(one, other) and _are_acquainted(one, other)
@@ -238,8 +293,9 @@ class Truth:
 
 
 def _are_acquainted(one: Member, other: Member) -> bool:
-    """Return whether either member has the other's present address."""
-    return any(b in a.contacts and a.contacts[b][0] == b.host for a, b in ((one, other), (other, one)))
+    """Return whether either member has the other's present address, and can dial it."""
+    pairs = [(a, b) for a, b in ((one, other), (other, one)) if not b.is_device]
+    return any(b in a.contacts and a.contacts[b][0] == b.host for a, b in pairs)
 
 
 def _follow(start: Member, members: Collection[Member], is_link: Callable[[Member, Member], bool]) -> set[Member]:

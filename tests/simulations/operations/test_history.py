@@ -44,6 +44,7 @@ def test_a_hundred_seeds_cover_every_operation_size_and_profile():
         "has_balancers",
         "handler_queue",
         "without_services",
+        "devices",
     ],
 )
 def test_a_hundred_seeds_cover_every_option(option):
