@@ -13,7 +13,8 @@ pytestmark = pytest.mark.slow
 
 WATCH_INTERVALS = 20
 """Longer than any suspicion that a fault could start."""
-TOLERATED_S = 4.85
+TOLERATED_S = 4.0
+"""Less than for other members, because a device that has given up its links dials again only once per interval."""
 KILLED_S = 4.0
 POWERED_OFF_S = 6.4
 
