@@ -170,8 +170,8 @@ def _failed_finding(members: Sequence[MemberView], outages: Outages) -> Finding:
         advice = OTHER_KEY_ADVICE if len(mismatched) == len(members) else ""
         return replace(finding, summary=f"{finding.summary} {evidence}", specific_advice=advice)
     if all(outages.has_exited(member.id) for member in members):
-        advice = {DIAL_ONLY_EXITED_ADVICE if member.is_dial_only else EXITED_ADVICE for member in members}
-        return replace(finding, specific_advice=advice.pop() if len(advice) == 1 else "")
+        options = {DIAL_ONLY_EXITED_ADVICE if member.is_dial_only else EXITED_ADVICE for member in members}
+        return replace(finding, specific_advice=options.pop() if len(options) == 1 else "")
     return finding
 
 
