@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import trio
 
+from shoal.node.runtime.shortage import find_shortage
 from shoal.node.transport.driver import Driver
 from shoal.node.transport.gateways.gateway import Gateway, no_route
 from shoal.node.transport.gateways.link import BROKEN
@@ -64,14 +65,17 @@ class Routes:
         gateways = self._choose(to, address)
         streams: list[trio.SocketStream] = []
         witnesses: list[MemberId] = []
+        errors: list[Exception] = []
 
         async def attempt(gateway: MemberId, has_failed: trio.Event) -> None:
-            with suppress(*BROKEN):
+            try:
                 if (stream := await self._request(gateway, to, timeout_s)) is None:
                     witnesses.append(gateway)
                 else:
                     streams.append(stream)
                     nursery.cancel_scope.cancel()
+            except BROKEN as error:
+                errors.append(error)
             has_failed.set()
 
         try:
@@ -86,7 +90,8 @@ class Routes:
         finally:
             for surplus in streams:
                 surplus.socket.close()
-        raise no_route(has_exited=bool(gateways) and len(witnesses) == len(gateways))
+        shortage = next(filter(find_shortage, errors), None)  # it says nothing about the member
+        raise shortage or no_route(has_exited=bool(gateways) and len(witnesses) == len(gateways))
 
     async def _request(self, gateway: MemberId, to: MemberId, timeout_s: float) -> trio.SocketStream | None:
         """Ask one gateway for a splice. Return None if it has seen the member exit."""

@@ -1,5 +1,6 @@
 """What a member, and a stranger at its port, can make a gateway do; and what a gateway can do to its member."""
 
+import errno
 from contextlib import suppress
 
 import pytest
@@ -247,3 +248,16 @@ async def test_accusations_never_take_a_device_from_its_seed(cluster):
         assert "n3" in gateways
         used.update(gateways)
     assert len(used) == 5
+
+
+@simulated(3)
+async def test_local_shortage_is_no_evidence_against_a_device(cluster, monkeypatch):
+    async def run_out(*_):
+        await trio.lowlevel.checkpoint()
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    device = await add_device(cluster)
+    (dialer,) = set(cluster.machines[:3]) - set(gateways_of(cluster, device))
+    monkeypatch.setattr(dialer.node.streams, "connect", run_out)
+    with running_on(dialer.host), pytest.raises(OSError, match="Too many open files"):
+        await dialer.node.streams.reach(id_of(device), dialer.node.engine.context.address(id_of(device)), 1)
