@@ -10,7 +10,6 @@ Only the agent's own processes do this. They run no user's code, whereas an embe
 """
 
 import sys
-from collections.abc import Iterable
 from importlib import machinery
 from types import FunctionType, ModuleType
 from typing import Any
@@ -20,21 +19,31 @@ class _Loader(machinery.SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         """Run a module, whose decorators can still read the annotations, and then free them."""
         super().exec_module(module)
-        _free_annotations(vars(module).values(), module.__name__)
+        if module.__name__.partition(".")[0] not in sys.stdlib_module_names:  # those have hardly any annotations
+            _free_in_module(module)
 
 
-def _free_annotations(values: Iterable[Any], module: str) -> None:
-    for value in values:
+def _free_in_module(module: ModuleType) -> None:
+    value: Any
+    for value in filter(callable, vars(module).values()):
         kind = type(value)  # `isinstance` would resolve a proxy, such as Quart's `request`
         if kind is FunctionType:
             value.__annotate__ = None
-        elif kind is property:
-            _free_annotations((value.fget,), module)
+        elif issubclass(kind, type) and value.__module__ == module.__name__:
+            _free_in_class(value)
+
+
+def _free_in_class(cls: type) -> None:
+    for value in vars(cls).values():
+        kind = type(value)
+        if kind is property:
+            function = value.fget
         elif kind is classmethod or kind is staticmethod:
-            _free_annotations((value.__func__,), module)
-        elif issubclass(kind, type) and value.__module__ == module:
-            # Classes within classes are left out, because one may refer to itself.
-            _free_annotations(vars(value).values(), module="")
+            function = value.__func__
+        else:
+            function = value
+        if type(function) is FunctionType:
+            function.__annotate__ = None
 
 
 def free_annotations_on_import() -> None:
