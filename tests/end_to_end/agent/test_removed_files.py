@@ -170,6 +170,15 @@ def read_every_route(url, token):
             connection.getresponse()  # it may be a stream or an error; `removed_files` finds internal errors
 
 
+def submit_form(url, token):
+    """Return the status for a multipart body, whose parser the agent does not load."""
+    body = b'--a\r\nContent-Disposition: form-data; name="Name"\r\n\r\nweb\r\n--a--\r\n'
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "multipart/form-data; boundary=a"}
+    with closing(HTTPConnection(url.partition("//")[2], timeout=TIMEOUT_S)) as connection:
+        connection.request("PUT", "/v1/agent/service/register", body, headers)
+        return connection.getresponse().status
+
+
 def resolve(agent, name, type, send=dns.query.udp, additional=()):
     server = parse_address(agent.listening["dns"], 0)
     query = dns.message.make_query(name, type, use_edns=0)
@@ -237,6 +246,7 @@ def use_production_host(directory, targets):
         run_every_check(consul, targets)
         for url in (http_url, consul_url):
             read_every_route(url, host.token)
+        assert submit_form(consul_url, host.token) == 400
         assert consul.get("/v1/catalog/nodes", {"filter": "Node matches `^h`"})[0]["Node"] == "host"
         unusual = [dns.rrset.from_text("a.", 0, "IN", "MX", "1 b.")]
         for send in (dns.query.udp, dns.query.tcp):
