@@ -31,8 +31,8 @@ SPLICES_MAX = 320
 take at most 768 file descriptors."""
 DATAGRAMS_PER_S = 2_000
 """Datagrams forwarded for one sender, which is up to 2.8 MB. This and the next two are also the size of a burst."""
-CALLS_PER_S = 64
-"""Splices that one member may ask for. It equals the concurrent probes of a node, as after a site has lost power."""
+CALLS_PER_S = 8
+"""Splices from one dialer to one member, an eighth of what that member answers."""
 CHUNKS_PER_S = 256
 """Reads of up to 16 KiB that are copied on all the splices of one dialer, which is up to 4 MiB."""
 PINGS_PER_S = 16
@@ -85,10 +85,11 @@ class Gateway:
         link = Link(stream, channel)
         served = _Served(id, link)
 
-        def handle(message: LinkMessage) -> None:
-            if message.kind is not LinkKind.PING or not self._ping_budget.take(self._driver.now, id):
+        def handle(message: LinkMessage | None) -> None:
+            is_allowed = message is None or message.kind is LinkKind.PING
+            if not is_allowed or not self._ping_budget.take(self._driver.now, id):
                 link.scope.cancel()
-            elif not link.scope.cancel_called:
+            elif message is not None and not link.scope.cancel_called:
                 if self._served.get(id) is not served:
                     self._admit(served)
                 link.send(LinkMessage(LinkKind.PONG))
@@ -172,13 +173,13 @@ class Gateway:
             raise no_route(has_exited=to in self._exited)
         ticket = random_bytes(TICKET_SIZE)
         self._calls[ticket], answers = trio.open_memory_channel[trio.SocketStream](0)
+        served.link.send(LinkMessage(LinkKind.CALL, ticket))
+        served.splices.add(wait := trio.CancelScope())
         try:
-            served.link.send(LinkMessage(LinkKind.CALL, ticket))
-            with ExitStack() as stack, trio.CancelScope() as wait:
-                served.splices.add(wait)
-                stack.callback(served.splices.discard, wait)
+            with wait:
                 return await answers.receive()
         finally:
+            served.splices.discard(wait)
             self._calls.pop(ticket, None)
         raise no_route(has_exited=to in self._exited)
 
@@ -191,7 +192,7 @@ class Gateway:
         with stream.socket, suppress(*BROKEN):
             now = self._driver.now
             request = self._driver.cipher.unwrap(now, body, is_splice=True)
-            if isinstance(request, Unwrapped) and self._call_budget.take(now, request.sender):
+            if isinstance(request, Unwrapped) and self._call_budget.take(now, (request.sender, request.target)):
                 await self._splice(request, stream)
 
     def _answer(self, ticket: bytes, stream: trio.SocketStream) -> None:

@@ -24,6 +24,9 @@ CLOSE_S = 0.1
 BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, OSError, MalformedMessage)
 """The errors that end a link or a splice, and nothing else."""
 
+type Handler = Callable[[LinkMessage | None], None]
+"""Gets None for a message from a later version."""
+
 
 class Link:
     """Sends and receives messages on a stream whose handshake is complete. The caller closes the socket."""
@@ -49,7 +52,7 @@ class Link:
         with suppress(trio.WouldBlock):
             self._enqueue.send_nowait(message)
 
-    async def run(self, handle: Callable[[LinkMessage], None]) -> None:
+    async def run(self, handle: Handler) -> None:
         """Pass each received message to `handle` until the link breaks or either side gives it up."""
         try:
             with self.scope:
@@ -73,14 +76,13 @@ class Link:
             # broken pipe means that the reader has had the error, or that a FIN came first.
             self._was_reset = not isinstance(error.__cause__, BrokenPipeError)
 
-    async def _read(self, handle: Callable[[LinkMessage], None]) -> None:
+    async def _read(self, handle: Handler) -> None:
         data = b""  # messages may have arrived with the handshake
         with suppress(*BROKEN):
             while True:
                 for text in self._channel.receive(data):
                     self.heard_at = trio.current_time()
-                    if (message := decode_link_message(text)) is not None:
-                        handle(message)
+                    handle(decode_link_message(text))
                 if self._channel.closed_by_peer:
                     return
                 data = bytes(await self._stream.receive_some(READ_SIZE))

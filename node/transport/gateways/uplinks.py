@@ -14,7 +14,7 @@ Otherwise an attacker could push this node from honest gateways to its own.
 
 import logging
 from collections import OrderedDict
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
@@ -24,7 +24,6 @@ import trio
 from shoal.node.runtime.keepalive import enable_keepalive
 from shoal.node.transport.connection import ConnectionEnded
 from shoal.node.transport.driver import Driver, MembersChanged
-from shoal.node.transport.gateways.gateway import CALLS_PER_S
 from shoal.node.transport.gateways.link import BROKEN, Link
 from shoal.node.transport.tcp import WATCH_KEEPALIVE, StreamServer
 from shoal.protocol.address import Address
@@ -46,6 +45,8 @@ RETRY_LONGEST_INTERVALS = 30
 """The time between two attempts at one candidate doubles up to this, or up to the urgent limit without any link."""
 REPLACE_INTERVALS = 10
 """Probe intervals between two replacements for an accusation."""
+ANSWERS_PER_S = 64
+"""Calls of one gateway that are answered."""
 REMEMBERED_MAX = 1_024
 """Seeds, and candidates whose attempts have failed."""
 
@@ -81,7 +82,7 @@ class Uplinks:
         self._retries: OrderedDict[MemberId, _Retry] = OrderedDict()
         self._seeds: OrderedDict[MemberId, None] = OrderedDict()
         self._replacements = Budget(REPLACE_INTERVALS * self._settings.probe_interval_s, 1)
-        self._calls = Budget(1 / CALLS_PER_S, CALLS_PER_S)
+        self._calls = Budget(1 / ANSWERS_PER_S, ANSWERS_PER_S)
         self._wake = trio.Event()
         if not driver.engine.local.profile.address.is_dialable:
             driver.subscribe(self._on_members_changed, MembersChanged)
@@ -164,8 +165,8 @@ class Uplinks:
         context = self._context
         return (
             not context.membership.is_available(id),
-            self._retries[id].failures if id in self._retries else 0,
             not self._is_trusted(id),
+            self._retries[id].failures if id in self._retries else 0,
             id not in self._driver.engine.local.profile.address.gateways,
             record.is_ephemeral,
             context.datacenters.is_remote(id),
@@ -189,14 +190,15 @@ class Uplinks:
     async def _hold(self, gateway: Record, nursery: trio.Nursery) -> None:
         """Dial a candidate, and keep the link for as long as it works."""
         id = gateway.id
-        dialed_at = self._dialing[id]
-        with self._driver.supervisor.contain(__name__), suppress(*BROKEN, ConnectionEnded):
+        with ExitStack() as stack, self._driver.supervisor.contain(__name__), suppress(*BROKEN, ConnectionEnded):
+            stack.callback(self._end, id, self._dialing[id])
             # A new attempt ends an outage sooner than the kernel's backoff would.
             stream = await self._streams.connect(gateway.address, self._settings.probe_interval_s)
             with stream.socket:
                 link = Link(stream, await self._streams.open_link(stream, id))
                 await self._serve(gateway, link, nursery)
 
+    def _end(self, id: MemberId, dialed_at: float) -> None:
         self._dialing.pop(id, None)
         uplink = self._links.pop(id, None)
         if uplink is not None:
@@ -211,14 +213,18 @@ class Uplinks:
         self._wake.set()
 
     async def _serve(self, gateway: Record, link: Link, nursery: trio.Nursery) -> None:
-        def handle(message: LinkMessage) -> None:
+        def handle(message: LinkMessage | None) -> None:
+            if message is None:
+                return
             if message.kind is LinkKind.DATAGRAM:
                 self._driver.handle_datagram(message.data, is_forwarded=True)
             elif message.kind is LinkKind.CALL and self._calls.take(self._driver.now, gateway.id):
                 nursery.start_soon(self._answer, gateway.address, message.data)
             elif message.kind is LinkKind.PONG and self._dialing.pop(gateway.id, None) is not None:
+                link.scope.deadline = inf
                 self._add(gateway.id, link)
 
+        link.scope.deadline = self._driver.now + self._settings.probe_interval_s  # for the first pong
         async with trio.open_nursery() as tasks:
             tasks.start_soon(self._test_when_quiet, link)
             await link.run(handle)
@@ -261,7 +267,7 @@ class Uplinks:
 
     async def _answer(self, gateway: Address, ticket: bytes) -> None:
         """Dial back for a call, and serve the connection as if the caller had opened it."""
-        with suppress(*BROKEN):
+        with self._driver.supervisor.contain(__name__), suppress(*BROKEN):
             stream = await self._streams.connect(gateway, self._settings.probe_interval_s)
             with stream.socket:
                 enable_keepalive(stream, WATCH_KEEPALIVE)

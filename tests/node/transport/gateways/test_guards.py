@@ -1,6 +1,7 @@
 """What a member, and a stranger at its port, can make a gateway do; and what a gateway can do to its member."""
 
 import errno
+from collections import Counter
 from contextlib import suppress
 
 import pytest
@@ -8,6 +9,8 @@ import trio
 
 from shoal.node.runtime.host import running_on
 from shoal.node.transport.gateways import gateway as limits
+from shoal.node.transport.gateways.link import Link
+from shoal.protocol.address import Address
 from shoal.protocol.security.opened import DropReason
 from shoal.protocol.swim.effects import Refuted
 from shoal.protocol.wire.framing import encode_frame
@@ -259,5 +262,117 @@ async def test_local_shortage_is_no_evidence_against_a_device(cluster, monkeypat
     device = await add_device(cluster)
     (dialer,) = set(cluster.machines[:3]) - set(gateways_of(cluster, device))
     monkeypatch.setattr(dialer.node.streams, "connect", run_out)
-    with running_on(dialer.host), pytest.raises(OSError, match="Too many open files"):
-        await dialer.node.streams.reach(id_of(device), dialer.node.engine.context.address(id_of(device)), 1)
+    with pytest.raises(OSError, match="Too many open files"):
+        await reach(dialer, device)
+
+
+@simulated(5)
+async def test_seed_that_was_down_is_still_preferred_to_newcomers(cluster):
+    seed = cluster["n1"]
+    device = await add_device(cluster)
+    await seed.crash()
+    await trio.sleep(2)
+    await seed.start()
+    await cluster.converge()
+    await trio.sleep(5)
+    assert seed not in gateways_of(cluster, device)
+    await gateways_of(cluster, device)[0].crash()
+    await trio.sleep(1)
+    assert seed in gateways_of(cluster, device)
+
+
+async def reach(dialer, device):
+    with running_on(dialer.host):
+        return await dialer.node.streams.reach(id_of(device), dialer.node.engine.context.address(id_of(device)), 1)
+
+
+@simulated(3)
+async def test_gateway_that_fakes_splices_does_not_block_every_stream(cluster):
+    async def fake(_request, dialer):
+        await dialer.send_all(SPLICED)
+
+    device = await add_device(cluster)
+    liar, honest = gateways_of(cluster, device)
+    (dialer,) = set(cluster.machines[:3]) - {liar, honest}
+    liar.node.streams.gateway._splice = fake
+    assert any([await is_open(await reach(dialer, device)) for _ in range(12)])
+
+
+@simulated(4)
+async def test_two_members_cannot_use_up_the_calls_of_a_device(cluster):
+    device = await add_device(cluster)
+    gateway, dialer, *greedy = cluster.machines[:4]
+
+    async def ask(member):
+        with suppress(trio.TooSlowError):
+            stream, _ = await splice(member, gateway, device)
+            stream.socket.close()
+
+    async with trio.open_nursery() as nursery:
+        for member in greedy * 64:
+            nursery.start_soon(ask, member)
+        await trio.sleep(0.005)
+        assert (await splice(dialer, gateway, device))[1] == SPLICED
+
+
+@simulated(2)
+async def test_messages_of_later_versions_count_toward_a_flood(cluster):
+    device = await add_device(cluster)
+    link = device.node.uplinks._links[id_of(cluster["n1"])].link
+    unknown = b"\x91\x09"
+    await link._stream.send_all(link._channel.seal(unknown))
+    await trio.sleep(1)
+    assert not link.scope.cancel_called
+    await link._stream.send_all(b"".join(link._channel.seal(unknown) for _ in range(2 * limits.PINGS_PER_S)))
+    await cluster.until(lambda: link.scope.cancel_called, 1)
+
+
+@simulated(1)
+async def test_candidate_that_never_confirms_a_link_loses_it(cluster):
+    ended = trio.Event()
+
+    async def chatter(_id, stream, channel):
+        link = Link(stream, channel)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(link.run, lambda _: None)
+            while not link.scope.cancel_called:
+                link.send(LinkMessage(LinkKind.DATAGRAM, b"noise"))
+                await trio.sleep(0.5)
+        ended.set()
+
+    cluster["n1"].node.streams.gateway.serve_link = chatter
+    await cluster.add(dial_only=True)
+    await cluster.until(ended.is_set, 5)
+
+
+@simulated(3)
+async def test_gateway_at_an_unproven_address_gets_few_envelopes(cluster):
+    """A device and a gateway that collude could otherwise aim every member's gossip at a third party."""
+    device = await add_device(cluster)
+    liar, honest = gateways_of(cluster, device)
+    (sender,) = set(cluster.machines[:3]) - {liar, honest}
+    third_party = Address("10.0.0.250", 53)
+    context, driver = sender.node.engine.context, sender.node.driver
+    address_of = context.address
+    context.address = lambda id: third_party if id == id_of(liar) else address_of(id)
+    sent = Counter()
+    driver.datagrams.send = lambda _datagram, to: sent.update([to])
+    with running_on(sender.host):
+        for _ in range(200):
+            driver.send_through_gateways(id_of(device), address_of(id_of(device)), seal(sender, device))
+    assert sent[honest.node.address] == 200
+    assert sent[third_party] <= 20
+
+
+@simulated(3)
+async def test_sender_proves_a_gateway_that_it_has_not_met(cluster):
+    device = await add_device(cluster)
+    gateways = gateways_of(cluster, device)
+    (sender,) = set(cluster.machines[:3]) - set(gateways)
+    gossip = sender.node.engine.gossip
+    for gateway in gateways:
+        gossip.proofs.forget(id_of(gateway))
+    with running_on(sender.host):
+        assert await sender.node.driver.ping(id_of(device), 0.1).wait()
+    await trio.sleep(0.01)
+    assert all(gossip.is_proven(id_of(gateway)) for gateway in gateways)
