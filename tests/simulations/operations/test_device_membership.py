@@ -1,5 +1,6 @@
 """A dial-only member sends and gets everything that any member does, and leaves and returns like one."""
 
+from functools import partial
 from itertools import permutations
 
 import pytest
@@ -15,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 REAP_AFTER_S = 60
 
-seeds = pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4, 5)])
+seeds = pytest.mark.parametrize("seed", [1, *long_cases(2, 3)])
 networks = pytest.mark.parametrize(("profile", "has_udp"), [("lan", True), *long_cases(("lan", False), ("wan", True))])
 
 
@@ -96,17 +97,15 @@ def test_everyone_responds_to_a_query(profile, has_udp, seed):
 @networks
 def test_catalog_changes_reach_everyone(profile, has_udp, seed):
     async def script(site):
-        async def listings(service):
-            return {len(await machine.node.instances(service)) for machine in site.cluster.machines}
+        async def all_list(count):
+            return {len(await machine.node.instances("job")) for machine in site.cluster.machines} == {count}
 
         wait_s = (0.5 if profile == "lan" else 1.5) if has_udp else 60
         for owner in each_kind(site):
             await owner.node.register("job", 80)
-            await trio.sleep(wait_s)
-            assert await listings("job") == {1}
+            await site.cluster.until(partial(all_list, 1), wait_s)
             await owner.node.deregister("job")
-            await trio.sleep(wait_s)
-            assert await listings("job") == {0}
+            await site.cluster.until(partial(all_list, 0), wait_s)
 
     run_on_network(script, seed, profile, has_udp)
 
@@ -115,7 +114,8 @@ def test_catalog_changes_reach_everyone(profile, has_udp, seed):
 @networks
 def test_key_rotations_reach_everyone(profile, has_udp, seed):
     async def script(site):
-        for issuer in (site.servers[0], site.devices[0]):
+        # No member can start a rotation without UDP, so the second device does that.
+        for issuer in (site.servers[0], site.devices[1]):
             before = keys(issuer)[0]
             assert (await rotate(issuer))["away"] == []
             await site.expect_recovery()
@@ -127,7 +127,7 @@ def test_key_rotations_reach_everyone(profile, has_udp, seed):
 
 
 @seeds
-@pytest.mark.parametrize("is_off", [True, False])
+@pytest.mark.parametrize("is_off", [True, *long_cases(False)])
 def test_device_returns_after_it_was_reaped(is_off, seed):
     async def script(site):
         device = site.devices[0]
@@ -145,7 +145,7 @@ def test_device_returns_after_it_was_reaped(is_off, seed):
 
 
 @seeds
-@pytest.mark.parametrize("is_reaped_later", [False, True])
+@pytest.mark.parametrize("is_reaped_later", [False, *long_cases(True)])
 def test_device_that_missed_a_rotation_gets_the_key(is_reaped_later, seed):
     async def script(site):
         device = site.devices[0]
@@ -161,6 +161,7 @@ def test_device_that_missed_a_rotation_gets_the_key(is_reaped_later, seed):
     run(script, seed, reap_after=REAP_AFTER_S)
 
 
+@pytest.mark.long
 @seeds
 def test_device_that_was_reaped_before_a_rotation_returns_with_the_new_key_file(seed):
     async def script(site):

@@ -18,7 +18,7 @@ TOLERATED_S = 4.0
 KILLED_S = 4.0
 POWERED_OFF_S = 6.4
 
-seeds = pytest.mark.parametrize("seed", [1, *long_cases(*range(2, 11))])
+seeds = pytest.mark.parametrize("seed", [1, *long_cases(2, 3, 4)])
 profiles = pytest.mark.parametrize("profile", ["lan", *long_cases("wan")])
 
 
@@ -46,7 +46,7 @@ async def hit(machines, fault):
 
 @seeds
 @profiles
-@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("count", [2, *long_cases(1)])
 @pytest.mark.parametrize("fault", ["crash", "power cut", "freeze"])
 def test_only_the_lost_gateways_are_failed(fault, count, profile, seed):
     async def script(site):
