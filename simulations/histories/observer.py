@@ -192,7 +192,12 @@ class Observer:
         return [one for one in self.paths.connected if one is not member and one.datacenter == member.datacenter]
 
     def _can_reach(self, member: Member) -> bool:
-        """A member that moved while the node was down is out of reach until the node learns its new address."""
+        """A member that moved while the node was down is out of reach until the node learns its new address.
+
+        So is a device that has reaped all servers, until it has dialed one again. `_recovery_s` limits that time.
+        """
+        if member.is_device and member.has_reaped_servers:
+            return False
         known_host, _ = self.member.contacts.get(member, (member.host, 0.0))
         has_moved_unseen = known_host != member.host and member not in self.run.was_live
         return member in self.paths.reachable and not has_moved_unseen
@@ -299,6 +304,8 @@ class Observer:
             self._learn_from([peer for peer in peers if peer.member in live])
         self.failure_counts.update(member.name for member in run.live_since if member not in live)
         run.listed.update(statuses)
+        servers = {member for member in run.listed if not member.is_device}
+        self.member.has_reaped_servers = bool(servers) and servers.isdisjoint(statuses)
         run.was_live.update(live)
         run.live_since = {member: run.live_since.get(member, now) for member in live}
         gone_before, run.gone_since = run.gone_since, {}

@@ -50,6 +50,8 @@ class Member:
     """The addresses that its latest process was told to join."""
     contacts: dict[Member, tuple[str, float]] = field(default_factory=dict)
     """The address at which it has listed each member, and since when."""
+    has_reaped_servers: bool = False
+    """Whether its process has listed other members that are no devices, and no longer lists any."""
     has_joined: bool = False
     """Whether it has joined or started a cluster, and has not left since."""
     has_left: bool = False

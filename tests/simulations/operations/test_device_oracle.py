@@ -1,8 +1,12 @@
 """The oracle holds a dial-only member to the same promises as any other, as far as a server connects it."""
 
+from functools import partial
+
 import pytest
 
+from shoal.node.runtime.host import current_host
 from shoal.node.transport.gateways import uplinks
+from shoal.node.transport.gateways.link import Link
 from shoal.node.transport.gateways.routes import Routes
 from shoal.protocol.address import Address
 from shoal.simulations.histories.history import History
@@ -20,8 +24,9 @@ def quiet_link_is_never_tested(patch):
     patch(uplinks, "QUIET_INTERVALS", 1_000)
 
 
-def datagrams_are_not_forwarded(patch):
-    patch(Routes, "_send", lambda *_: None)
+def link_delays_messages(patch):
+    send = Link.send
+    patch(Link, "send", lambda *arguments: current_host()._network.call_later(0.6, partial(send, *arguments)))
 
 
 def private_address_is_dialed_too(patch):
@@ -37,9 +42,9 @@ def private_address_is_dialed_too(patch):
 @pytest.mark.parametrize(
     ("plant", "history", "rule"),
     [
-        (quiet_link_is_never_tested, "lan 3 dial-only=n3; nat-drop n3; wait 15", "reachable/failed"),
+        (quiet_link_is_never_tested, "lan 3 dial-only=n3; nat-drop n3; wait 15; deploy 2 n1", "reachable/failed"),
         (private_address_is_dialed_too, "lan 2 dial-only=n2", "private/dialed"),
-        *long_cases((datagrams_are_not_forwarded, "lan 3 dial-only=n3; wait 10; deploy 2 n1", "late/healthy")),
+        *long_cases((link_delays_messages, "lan 3 dial-only=n3; wait 10; deploy 2 n1", "late/healthy")),
     ],
 )
 def test_history_fails_only_with_the_defect(monkeypatch, plant, history, rule):

@@ -184,7 +184,7 @@ def test_copied_data_directory_at_the_same_private_address_does_not_end_the_orig
         await copy.start()
         await site.pass_intervals(3 * WATCH_INTERVALS)
         assert original.is_running, original.exit_error
-        await copy.lose()
+        assert not copy.is_running
         await site.expect_recovery()
         assert not site.verdicts
 
