@@ -31,7 +31,8 @@ class Answers:
         """Check the next answer. `is_new_process` says that the owner was started after the node last served it."""
         owner = self._owner
         before = self._listed
-        self._listed = listed = answer.of(owner.id)
+        # A failed lookup lists nothing anew, so it cannot bring back the instances that went with a verdict.
+        self._listed = listed = answer.of(owner.id) & before if answer.is_withheld else answer.of(owner.id)
         status = answer.statuses.get(owner.id)
         if status not in LIVE:
             if status is not None:
