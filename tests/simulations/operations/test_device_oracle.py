@@ -42,7 +42,7 @@ def private_address_is_dialed_too(patch):
 @pytest.mark.parametrize(
     ("plant", "history", "rule"),
     [
-        (quiet_link_is_never_tested, "lan 3 dial-only=n3; nat-drop n3; wait 15; deploy 2 n1", "reachable/failed"),
+        (quiet_link_is_never_tested, "lan 4 dial-only=n3,n4; wait 3; nat-drop n3 n4; wait 30", "reachable/failed"),
         (private_address_is_dialed_too, "lan 2 dial-only=n2", "private/dialed"),
         *long_cases((link_delays_messages, "lan 3 dial-only=n3; wait 10; deploy 2 n1", "late/healthy")),
     ],
