@@ -1,0 +1,1 @@
+"""Dial-only members behind real NAT, in network namespaces."""
