@@ -19,8 +19,8 @@ pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 SERVER_COUNT = 3
 DEVICE_COUNT = 30
-PAUSE_S = 1.0
-"""Between two starts. Thirty at once starve the gateways of CPU time, which they share with every device here."""
+PAUSE_S = 3.0
+"""Between two starts. Faster joins starve the gateways of CPU time, which they share with every device here."""
 DURATION_S = float(os.environ.get("SHOAL_NAT_DURATION_S", "600"))
 
 
