@@ -1,7 +1,7 @@
 """The messages of a link between a dial-only member and its gateway, and the frames that open a splice.
 
 link    msgpack [kind, field...] in the frames of a stream with purpose 7
-        1 ping, to the gateway | 2 pong | 3 datagram: bytes | 4 call: ticket (16)
+        1 ping, to the gateway | 2 pong | 3 datagram: bytes | 4 call: ticket (16) | 5 behind
 
 splice  dialer -> gateway   frame: "SHOAL" | 4 | an envelope without a datagram
         member -> gateway   frame: "SHOAL" | 5 | the call's ticket, on a new connection
@@ -29,6 +29,8 @@ class LinkKind(IntEnum):
     PONG = 2
     DATAGRAM = 3
     CALL = 4
+    BEHIND = 5
+    """The gateway is behind with its input, so datagrams for the member may be waiting there."""
 
 
 class LinkMessage(NamedTuple):
@@ -54,7 +56,7 @@ def decode_link_message(text: bytes) -> LinkMessage | None:
     value = unpack(text, FIELDS_MAX)
     kind = expect_int(expect_fields(value, "link message", 1)[0], "link message kind", KIND_MAX)
     match kind:
-        case LinkKind.PING | LinkKind.PONG:
+        case LinkKind.PING | LinkKind.PONG | LinkKind.BEHIND:
             return LinkMessage(LinkKind(kind))
         case LinkKind.DATAGRAM:
             _, datagram = expect_fields(value, "forwarded datagram", 2)

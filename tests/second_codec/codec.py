@@ -266,6 +266,7 @@ LINK: Final[Table] = {
     2: ("link pong", fields("")),
     3: ("link datagram", fields("datagram:datagram")),
     4: ("link call", fields("ticket:b16")),
+    5: ("link behind", fields("")),
 }
 STATEMENTS: Final[Table] = {  # `id` is who signs: subject, accuser, issuer or owner
     1: (

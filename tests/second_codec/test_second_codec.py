@@ -94,6 +94,7 @@ MEANINGS: Final[dict[str, dict[str, Any]]] = {
     "link pong": {},
     "link datagram": {"datagram": b"hi"},
     "link call": {"ticket": COUNTING[:16]},
+    "link behind": {},
 }
 CLAIM: Final = {"raw": HEX["accusation"], "age": 3}
 WITHOUT_EXAMPLE: Final[dict[str, dict[str, Any]]] = {

@@ -71,6 +71,7 @@ class Gateway:
         self._call_budget = Budget(1 / CALLS_PER_S, CALLS_PER_S)
         self._chunk_budget = Budget(1 / CHUNKS_PER_S, CHUNKS_PER_S)
         self._ping_budget = Budget(1 / PINGS_PER_S, PINGS_PER_S)
+        self._notices = Budget(self._context.settings.probe_timeout_s / 2, 1)
         driver.forward = self._forward
         driver.subscribe(self._on_members_changed, MembersChanged)
 
@@ -156,9 +157,14 @@ class Gateway:
 
     def deliver(self, to: MemberId, datagram: bytes) -> None:
         """Send a datagram on a member's link, if it has one."""
-        if (served := self._served.get(to)) is not None:
-            served.link.send(LinkMessage(LinkKind.DATAGRAM, datagram))
-            self._driver.may_wake_tasks = True
+        if (served := self._served.get(to)) is None:
+            return
+        now = self._driver.now
+        is_behind = self._driver.datagrams.is_behind or self._context.is_behind(now)
+        if is_behind and self._notices.take(now, to):
+            served.link.send(LinkMessage(LinkKind.BEHIND))
+        served.link.send(LinkMessage(LinkKind.DATAGRAM, datagram))
+        self._driver.may_wake_tasks = True
 
     # --- streams --------------------------------------------------------------------------------
 

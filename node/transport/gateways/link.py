@@ -34,7 +34,8 @@ class Link:
     def __init__(self, stream: trio.SocketStream, channel: Channel) -> None:
         self._stream = stream
         self._channel = channel
-        self._enqueue, self._queue = trio.open_memory_channel[LinkMessage](QUEUED_MAX)
+        self._queue: list[LinkMessage] = []
+        self._has_queued = trio.Event()
         self.scope = trio.CancelScope()
         """Cancel this to give up the link."""
         self.heard_at = trio.current_time()
@@ -49,8 +50,9 @@ class Link:
 
     def send(self, message: LinkMessage) -> None:
         """Queue a message, or drop it if the link is congested."""
-        with suppress(trio.WouldBlock):
-            self._enqueue.send_nowait(message)
+        if len(self._queue) < QUEUED_MAX:
+            self._queue.append(message)
+            self._has_queued.set()
 
     async def run(self, handle: Handler) -> None:
         """Pass each received message to `handle` until the link breaks or either side gives it up."""
@@ -68,9 +70,13 @@ class Link:
                 self._stream.socket.shutdown(socket.SHUT_WR)
 
     async def _write(self) -> None:
+        """Send all that is queued in one write. A loop iteration reads many datagrams, so single ones would lag."""
         try:
-            async for message in self._queue:
-                await self._stream.send_all(self._channel.seal(encode_link_message(message)))
+            while True:
+                await self._has_queued.wait()
+                self._has_queued = trio.Event()
+                batch, self._queue = self._queue, []
+                await self._stream.send_all(b"".join(self._channel.seal(encode_link_message(one)) for one in batch))
         except BROKEN as error:
             # The kernel reports a reset or a timeout only once, so the reader now gets an EOF, and ends the link. A
             # broken pipe means that the reader has had the error, or that a FIN came first.

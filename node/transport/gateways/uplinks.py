@@ -5,7 +5,8 @@
        +-- failure           +-- close       +-- silence           the link ends, and a candidate is dialed
 
 After a router has lost its mapping or changed its address, a link is dead without either end knowing. The test's ping
-then draws a reset or gets no response. A frozen gateway is found in the same way.
+then draws a reset or gets no response. A frozen gateway is found in the same way. A replacement is dialed while the
+test is still running, because every member would corroborate an accusation, and all of that passes through gateways.
 
 Two malicious gateways could drop everything, and make this node look failed. So seeds and long-lived peers are
 preferred, and an accusation replaces a gateway. Any member can accuse, so it replaces only the less trusted of the two.
@@ -39,6 +40,8 @@ from shoal.protocol.wire.statement import CAN_FORWARD, GATEWAY_COUNT, Record
 
 QUIET_INTERVALS = 1.2
 """Probe intervals without a message, after which a link is tested. Acks alone arrive once per interval."""
+OVERDUE_INTERVALS = 1.4
+"""After this long without a message, a replacement is dialed, so that it is up before a watcher accuses this node."""
 RETRY_FIRST_INTERVALS = 0.125
 RETRY_URGENT_INTERVALS = 2
 RETRY_LONGEST_INTERVALS = 30
@@ -58,6 +61,8 @@ class _Uplink:
     link: Link
     is_doubted: bool = False
     """Whether to replace it, because this node was accused. It stays up until that has succeeded."""
+    behind_at: float = -inf
+    """When the gateway last said that it is behind with its input."""
 
 
 class _Retry(NamedTuple):
@@ -126,7 +131,14 @@ class Uplinks:
         membership = self._context.membership
         is_alone = membership.live_count <= 1
         down = () if is_alone else [id for id in self._links if (one := membership.get(id)) and not one.is_live]
-        return [id for id, uplink in self._links.items() if not uplink.is_doubted and id not in down]
+        return [id for id in self._heard_links() if not self._links[id].is_doubted and id not in down]
+
+    def _heard_links(self) -> list[MemberId]:
+        """Return the gateways on whose links a message has arrived in time."""
+        return [id for id, uplink in self._links.items() if self._driver.now < self._overdue_at(uplink.link)]
+
+    def _overdue_at(self, link: Link) -> float:
+        return link.heard_at + OVERDUE_INTERVALS * self._settings.probe_interval_s
 
     def _dial_candidates(self, nursery: trio.Nursery) -> float:
         """Dial as many members as links are missing. Return when to look again, unless something changes before."""
@@ -218,6 +230,8 @@ class Uplinks:
                 return
             if message.kind is LinkKind.DATAGRAM:
                 self._driver.handle_datagram(message.data, is_forwarded=True)
+            elif message.kind is LinkKind.BEHIND:
+                self._handle_behind(gateway.id)
             elif message.kind is LinkKind.CALL and self._calls.take(self._driver.now, gateway.id):
                 nursery.start_soon(self._answer, gateway.address, message.data)
             elif message.kind is LinkKind.PONG and self._dialing.pop(gateway.id, None) is not None:
@@ -230,13 +244,30 @@ class Uplinks:
             await link.run(handle)
             tasks.cancel_scope.cancel()
 
+    def _handle_behind(self, id: MemberId) -> None:
+        """Slow down if every gateway is overloaded.
+
+        All the devices behind it would otherwise take each other for silent, and their probes would add to its load.
+        """
+        now = self._driver.now
+        if id not in self._links:
+            return
+        self._links[id].behind_at = now
+        since = now - self._settings.probe_timeout_s
+        if all(self._links[one].behind_at > since for one in self._heard_links()):
+            self._driver.engine.handle_backlog(now)
+            self._context.awareness.apply_delta(1)
+
     async def _test_when_quiet(self, link: Link) -> None:
         """Ping the gateway at first and whenever the link is quiet, and give the link up unless something arrives."""
         interval_s = self._settings.probe_interval_s
         while not self._context.standing.has_left:
             heard_at = link.heard_at
             link.send(LinkMessage(LinkKind.PING))
-            await trio.sleep(interval_s)
+            give_up_at = trio.current_time() + interval_s
+            await trio.sleep_until(min(give_up_at, self._overdue_at(link)))
+            self._wake.set()
+            await trio.sleep_until(give_up_at)
             if link.heard_at == heard_at:
                 break
             while (quiet_at := link.heard_at + QUIET_INTERVALS * interval_s) > trio.current_time():  # noqa: ASYNC110
@@ -245,7 +276,9 @@ class Uplinks:
 
     def _add(self, id: MemberId, link: Link) -> None:
         """Count on a link that the gateway has confirmed, and name the gateway in this node's record."""
-        was_cut_off = not self._links
+        was_cut_off = not self._heard_links()
+        if was_cut_off:  # the failures of the other candidates were probably this node's own
+            self._retries.update({one: _Retry(retry.dialed_at, 1) for one, retry in self._retries.items() if one != id})
         self._links[id] = _Uplink(link)
         self._wake.set()
         sound = self._sound_links()
@@ -263,7 +296,7 @@ class Uplinks:
         named = engine.local.profile.address.gateways
         if (was_cut_off or id not in named) and not engine.standing.has_left:
             gateways = tuple(dict.fromkeys((*ranked, *named)))[:GATEWAY_COUNT]
-            self._driver.perform(engine.set_gateways(self._driver.now, gateways))
+            self._driver.perform(engine.set_gateways(self._driver.now, gateways, was_cut_off=was_cut_off))
 
     async def _answer(self, gateway: Address, ticket: bytes) -> None:
         """Dial back for a call, and serve the connection as if the caller had opened it."""

@@ -15,7 +15,7 @@ from shoal.protocol.status import Status
 from shoal.protocol.wire.statement import CAN_FORWARD, CAPABILITIES, COUNTS_FACTS
 from tests.api.http_client import fetch, fetch_app, make_app
 from tests.api.memory_node import CREATED_AT, MemoryNode, identity, member_id, token_of
-from tests.api.native.test_status import PATH, findings, reporting
+from tests.api.native.status_reports import PATH, findings, reporting
 from tests.node.cut_off import lose, regain
 
 LAN = Address("192.168.1.20", 7946)

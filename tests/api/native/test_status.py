@@ -1,15 +1,13 @@
 """GET /v1/cluster/status: services, isolation, missing reports and the cache."""
 
 import json
-import time
 from contextlib import suppress
 from random import Random
 
 import pytest
 import trio
-from msgspec.structs import replace
 
-from shoal.api.facade.status.report import Problem, Report, decode_report
+from shoal.api.facade.status.report import Problem, decode_report
 from shoal.api.facade.status.survey import CACHE_S, QUERY_NAME
 from shoal.api.facade.tokens import Scope
 from shoal.protocol.catalog.check import Check, CheckStatus, maintenance_check
@@ -20,14 +18,8 @@ from shoal.protocol.status import Status
 from shoal.protocol.swim.peer_table import FirstSync
 from tests.api.http_client import fetch, fetch_app, fetch_consul, make_app
 from tests.api.memory_node import MemoryNode, identity, member_address, member_id, remote_service, token_of
+from tests.api.native.status_reports import PATH, findings, reporting
 from tests.node.cut_off import lose, regain
-
-PATH = "/v1/cluster/status"
-HEALTHY = Report(0, "lan", 3, 4, 10, "")
-
-
-def reporting(skew_s=0, **changes):
-    return lambda *_: replace(HEALTHY, time=time.time() + skew_s, **changes).encode()
 
 
 @pytest.fixture
@@ -39,11 +31,6 @@ async def view():
 
 def offer(view, node, status, name="web"):
     view.add_remote(node, remote_service(name), Check(name, name, CheckStatus(status), service_id=name))
-
-
-async def findings(view):
-    found = (await fetch(view, "GET", PATH)).json["findings"]
-    return [(one["kind"], one["severity"], *one["members"], *one["services"]) for one in found]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,6 @@ A router masquerades with random ports and accepts nothing from outside, so no h
 import itertools
 import json
 import signal
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -180,7 +179,7 @@ class Internet:
         _nft(host.router, rules)
         return host
 
-    def start(self, seed: Host | None = None, *, pause_s: float = 0.0) -> None:
+    def start(self, seed: Host | None = None) -> None:
         """Start each agent in turn, with a key file and one seed, and wait for the cluster to settle."""
         seed = seed or self.servers[0]
         for host in self.hosts:
@@ -191,7 +190,6 @@ class Internet:
         for host in self.hosts:
             if host is not seed:
                 host.start()
-                time.sleep(pause_s)
         self.settle()
 
     def settle(self) -> None:

@@ -1,5 +1,5 @@
 # ruff: noqa: T201  # the figures are part of the result
-"""Thirty devices on three servers stay alive.
+"""Thirty devices on three servers stay alive, even when two of the servers lose power.
 
 This prints what they cost, after ten minutes or the given time:
 
@@ -19,8 +19,7 @@ pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 SERVER_COUNT = 3
 DEVICE_COUNT = 30
-PAUSE_S = 3.0
-"""Between two starts. Faster joins starve the gateways of CPU time, which they share with every device here."""
+AFTERMATH_S = 20
 DURATION_S = float(os.environ.get("SHOAL_NAT_DURATION_S", "600"))
 
 
@@ -33,7 +32,7 @@ def test_thirty_devices_stay_alive(tmp_path):
     with open_internet(tmp_path, SERVER_COUNT + 2 * DEVICE_COUNT) as internet:
         servers = [internet.add_server() for _ in range(SERVER_COUNT)]
         devices = [internet.add_device() for _ in range(DEVICE_COUNT)]
-        internet.start(pause_s=PAUSE_S)
+        internet.start()
 
         before = {host.name: read_usage(host) for host in internet.hosts}
         time.sleep(DURATION_S)  # without polling, which would count as the agents' work
@@ -54,4 +53,11 @@ def test_thirty_devices_stay_alive(tmp_path):
         internet.cluster.check_running()
         internet.settle()
         check_events([*servers, *devices[:3]])
+
+        lost = servers[:2]
+        for server in lost:
+            server.cut_power()
+        time.sleep(AFTERMATH_S)
+        print(f"after two servers lost power: {len(internet.accusations('member-suspect', excused=lost))} suspicions")
+        assert internet.accusations("member-failed", excused=lost) == []
         assert internet.private_packets() == {}

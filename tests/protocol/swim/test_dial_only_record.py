@@ -38,7 +38,7 @@ def _published_address(engine):
 
 def test_gateways_are_published_without_an_event_and_survive_a_move():
     engine = _device()
-    assert not only(Changed, engine.set_gateways(0.0, (PEER.id, ACCUSER.id)))
+    assert not only(Changed, engine.set_gateways(0.0, (PEER.id, ACCUSER.id), was_cut_off=True))
     engine.set_address(0.0, Address("10.1.1.1", 7946))
     address = _published_address(engine)
     assert (address.host, address.is_dialable, address.gateways) == ("10.1.1.1", False, (PEER.id, ACCUSER.id))
@@ -55,7 +55,7 @@ def test_gateways_are_published_without_an_event_and_survive_a_move():
 )
 def test_invalid_gateways_leave_the_record_valid(named, read):
     engine = _device()
-    engine.set_gateways(0.0, named)
+    engine.set_gateways(0.0, named, was_cut_off=True)
     assert not _published_address(engine).is_dialable
     assert _published_address(engine).gateways == read
 
@@ -71,7 +71,7 @@ def _fill_record(engine):
 def test_full_record_keeps_its_gateways():
     engine = _device()
     _fill_record(engine)
-    engine.set_gateways(0.0, (PEER.id, ACCUSER.id))
+    engine.set_gateways(0.0, (PEER.id, ACCUSER.id), was_cut_off=True)
     deliver_claim(engine, 0.0, ME.record(FIRST + (1 << 40), begun=FIRST, start=(1 << 64) - 1))
     assert not engine.local.large_tags
     assert _published_address(engine).gateways == (PEER.id, ACCUSER.id)

@@ -119,6 +119,7 @@ LINK = {
     "link pong": (LinkMessage(LinkKind.PONG), "9102"),
     "link datagram": (LinkMessage(LinkKind.DATAGRAM, b"hi"), "9203c4026869"),
     "link call": (LinkMessage(LinkKind.CALL, bytes(range(16))), "9204c410" + ID_HEX),
+    "link behind": (LinkMessage(LinkKind.BEHIND), "9105"),
 }
 
 STREAM: dict[str, tuple[StreamMessage, str]] = {

@@ -376,3 +376,42 @@ async def test_sender_proves_a_gateway_that_it_has_not_met(cluster):
         assert await sender.node.driver.ping(id_of(device), 0.1).wait()
     await trio.sleep(0.01)
     assert all(gossip.is_proven(id_of(gateway)) for gateway in gateways)
+
+
+@simulated(2)
+async def test_device_slows_down_only_if_both_gateways_are_behind(cluster):
+    device = await add_device(cluster)
+    awareness = device.node.engine.context.awareness
+    scores = []
+    for overloaded in (cluster.machines[:1], cluster.machines[:2]):
+        for _ in range(4):
+            for gateway in overloaded:
+                with running_on(gateway.host):
+                    gateway.node.engine.handle_backlog(gateway.node.driver.now)
+                    gateway.node.streams.gateway.deliver(id_of(device), seal(gateway, device))
+            await trio.sleep(0.3)
+        scores.append(awareness.lifeguard_score)
+    assert scores[0] == 0 < scores[1]
+    await cluster.until(lambda: not awareness.score, 60)
+
+
+@simulated(3)
+async def test_links_are_replaced_before_a_watcher_misses_the_device(cluster):
+    device = await add_device(cluster)
+    gateways = gateways_of(cluster, device)
+    (spare,) = set(cluster.machines[:3]) - set(gateways)
+    for gateway in gateways:
+        await gateway.lose()
+    await cluster.until(lambda: id_of(spare) in device.node.address.gateways, 1.5)
+
+
+@simulated(3)
+async def test_replacement_of_one_gateway_is_left_to_gossip(cluster):
+    device = await add_device(cluster)
+    announcements = []
+    device.node.engine.local.announce = announcements.append
+    lost, kept = gateways_of(cluster, device)
+    (spare,) = set(cluster.machines[:3]) - {lost, kept}
+    await lost.crash()
+    await cluster.until(lambda: id_of(spare) in kept.node.engine.context.address(id_of(device)).gateways, 2)
+    assert not announcements

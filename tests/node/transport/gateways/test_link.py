@@ -83,3 +83,17 @@ async def test_congested_link_drops_messages(ends, nursery):
     ends.gateway.send(LinkMessage(LinkKind.PONG))
     await until(lambda: received[-1].kind is LinkKind.PONG)
     assert received[:-1] == [DATAGRAM] * QUEUED_MAX
+
+
+async def test_queued_messages_take_one_write(ends, nursery, monkeypatch):
+    """A busy gateway reads 64 datagrams in each loop iteration, and would otherwise never catch up."""
+    writes = []
+    send_all = trio.SocketStream.send_all
+    monkeypatch.setattr(trio.SocketStream, "send_all", lambda *arguments: writes.append(1) or send_all(*arguments))
+    for _ in range(64):
+        ends.gateway.send(DATAGRAM)
+    received = []
+    nursery.start_soon(ends.gateway.run, lambda _: None)
+    nursery.start_soon(ends.member.run, received.append)
+    await until(lambda: len(received) == 64)
+    assert len(writes) == 1
