@@ -10,7 +10,8 @@ Both gateways get every datagram, so there is no failover to get wrong. Datagram
 gateway can neither read nor forge. The engine sees only an address that is not dialable (`PrivateAddress`).
 
     link        one end of a link
-    uplinks     a dial-only member chooses its gateways, and keeps its links
+    uplinks     a dial-only member keeps its links
+    candidates  it chooses its gateways
     gateway     a reachable member holds links, forwards datagrams and splices streams
     routes      any member reaches a dial-only one
 """

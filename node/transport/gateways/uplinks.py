@@ -1,4 +1,4 @@
-"""The dial-only member's side: chooses two gateways, keeps a link to each, and names them in its record.
+"""The dial-only member's side: keeps a link to each of two gateways, and names them in its record.
 
     dialing --first pong--> up --quiet--> testing --any message--> up
        |                     |               |
@@ -8,50 +8,39 @@ After a router has lost its mapping or changed its address, a link is dead witho
 then draws a reset or gets no response. A frozen gateway is found in the same way. A replacement is dialed while the
 test is still running, because every member would corroborate an accusation, and all of that passes through gateways.
 
-Two malicious gateways could drop everything, and make this node look failed. So seeds and long-lived peers are
-preferred, and an accusation replaces a gateway. Any member can accuse, so it replaces only the less trusted of the two.
-Otherwise an attacker could push this node from honest gateways to its own.
+An accusation replaces a gateway, in case both are malicious and drop this node's traffic. Any member can accuse, so it
+replaces only the less trusted of the two. Otherwise an attacker could push this node from honest gateways to its own.
 """
 
 import logging
-from collections import OrderedDict
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from math import inf
-from typing import NamedTuple
 
 import trio
 
 from shoal.node.runtime.keepalive import enable_keepalive
 from shoal.node.transport.connection import ConnectionEnded
 from shoal.node.transport.driver import Driver, MembersChanged
+from shoal.node.transport.gateways.candidates import Candidates
 from shoal.node.transport.gateways.link import BROKEN, Link
 from shoal.node.transport.tcp import WATCH_KEEPALIVE, StreamServer
 from shoal.protocol.address import Address
-from shoal.protocol.bounded import back_off, put_bounded
 from shoal.protocol.budget import Budget
-from shoal.protocol.status import Status
 from shoal.protocol.swim.effects import JoinEnded, Refuted
-from shoal.protocol.swim.members.long_lived_peers import LONG_LIVED_MIN_S
 from shoal.protocol.ulid import MemberId
 from shoal.protocol.wire.framing import encode_frame
 from shoal.protocol.wire.link import SPLICE_ANSWER, LinkKind, LinkMessage
-from shoal.protocol.wire.statement import CAN_FORWARD, GATEWAY_COUNT, Record
+from shoal.protocol.wire.statement import GATEWAY_COUNT, Record
 
 QUIET_INTERVALS = 1.2
 """Probe intervals without a message, after which a link is tested. Acks alone arrive once per interval."""
 OVERDUE_INTERVALS = 1.4
 """After this long without a message, a replacement is dialed, so that it is up before a watcher accuses this node."""
-RETRY_FIRST_INTERVALS = 0.125
-RETRY_URGENT_INTERVALS = 2
-RETRY_LONGEST_INTERVALS = 30
-"""The time between two attempts at one candidate doubles up to this, or up to the urgent limit without any link."""
 REPLACE_INTERVALS = 10
 """Probe intervals between two replacements for an accusation."""
 ANSWERS_PER_S = 64
 """Calls of one gateway that are answered."""
-REMEMBERED_MAX = 1_024
-"""Seeds, and candidates whose attempts have failed."""
 
 _log = logging.getLogger("shoal.gateway")
 
@@ -63,11 +52,6 @@ class _Uplink:
     """Whether to replace it, because this node was accused. It stays up until that has succeeded."""
     behind_at: float = -inf
     """When the gateway last said that it is behind with its input."""
-
-
-class _Retry(NamedTuple):
-    dialed_at: float
-    failures: int
 
 
 class Uplinks:
@@ -84,14 +68,13 @@ class Uplinks:
         """When a link last ended, or else when this node started."""
         self._dialing: dict[MemberId, float] = {}
         """When each running attempt began."""
-        self._retries: OrderedDict[MemberId, _Retry] = OrderedDict()
-        self._seeds: OrderedDict[MemberId, None] = OrderedDict()
+        self._candidates = Candidates(driver)
         self._replacements = Budget(REPLACE_INTERVALS * self._settings.probe_interval_s, 1)
         self._calls = Budget(1 / ANSWERS_PER_S, ANSWERS_PER_S)
         self._wake = trio.Event()
         if not driver.engine.local.profile.address.is_dialable:
             driver.subscribe(self._on_members_changed, MembersChanged)
-            driver.subscribe(self._on_join_ended, JoinEnded)
+            driver.subscribe(self._candidates.handle_join_ended, JoinEnded)
             driver.subscribe(self._on_refuted, Refuted)
 
     @property
@@ -105,18 +88,14 @@ class Uplinks:
                 uplink.link.scope.cancel()
         self._wake.set()
 
-    def _on_join_ended(self, ended: JoinEnded) -> None:
-        if ended.peer is not None:
-            put_bounded(self._seeds, ended.peer, None, REMEMBERED_MAX)
-
     def _on_refuted(self, _: Refuted) -> None:
         sound = self._sound_links()
         if len(sound) == GATEWAY_COUNT and self._replacements.take(self._driver.now):
-            least_trusted = min(reversed(sound), key=self._is_trusted)  # of equals, the newest
+            least_trusted = min(reversed(sound), key=self._candidates.is_trusted)  # of equals, the newest
             self._links[least_trusted].is_doubted = True
             self._wake.set()
 
-    # --- choosing -------------------------------------------------------------------------------
+    # --- dialing --------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Keep two links until canceled."""
@@ -150,52 +129,17 @@ class Uplinks:
         slots_held_until = [at + self._settings.probe_timeout_s for at in self._dialing.values()]
         slots_held_until = [at for at in slots_held_until if at > now]
         due_at = inf
-        for record in sorted(self._candidates(), key=self._rank):
+        has_link = bool(self._links)
+        for record in self._candidates.best_first({*self._links, *self._dialing}, has_link=has_link):
             if len(slots_held_until) >= missing:
                 break
-            if (retry_at := self._retry_at(record.id)) > now:
+            if (retry_at := self._candidates.retry_at(record.id, has_link=has_link)) > now:
                 due_at = min(due_at, retry_at)
                 continue
             self._dialing[record.id] = now
             slots_held_until.append(now + self._settings.probe_timeout_s)
             nursery.start_soon(self._hold, record, nursery)
         return min((due_at, *slots_held_until))
-
-    def _candidates(self) -> list[Record]:
-        """Return the live members that can be gateways. A node without any link also tries those that seem down."""
-        membership = self._context.membership
-        members = [one for one in membership if one.is_live or (not self._links and one.status is Status.FAILED)]
-        members += [entry.member for entry in membership.remembered if entry.status is not Status.LEFT]
-        taken = {*self._links, *self._dialing}
-        records = (one.record for one in members if one.id not in taken)
-        capable = (one for one in records if one.capabilities & CAN_FORWARD and one.address.is_dialable)
-        return [one for one in capable if not membership.revocations.is_revoked(one.id)]
-
-    def _rank(self, record: Record) -> tuple[object, ...]:
-        """Return a sort key that puts the best candidate first."""
-        id = record.id
-        context = self._context
-        return (
-            not context.membership.is_available(id),
-            not self._is_trusted(id),
-            self._retries[id].failures if id in self._retries else 0,
-            id not in self._driver.engine.local.profile.address.gateways,
-            record.is_ephemeral,
-            context.datacenters.is_remote(id),
-            context.rng.random(),
-        )
-
-    def _is_trusted(self, id: MemberId) -> bool:
-        """Return whether a member is a seed or a long-lived peer, and so unlikely to be a fake identity."""
-        known_s = self._context.member_s(self._driver.now, id) or 0.0
-        return id in self._seeds or known_s >= LONG_LIVED_MIN_S
-
-    def _retry_at(self, id: MemberId) -> float:
-        if (retry := self._retries.get(id)) is None:
-            return -inf
-        longest = RETRY_LONGEST_INTERVALS if self._links else RETRY_URGENT_INTERVALS
-        intervals = back_off(RETRY_FIRST_INTERVALS, longest, retry.failures)
-        return retry.dialed_at + intervals * self._settings.probe_interval_s
 
     # --- one link -------------------------------------------------------------------------------
 
@@ -216,12 +160,7 @@ class Uplinks:
         if uplink is not None:
             self.lost_at = self._driver.now
             _log.info("the link to the gateway %s has ended", self._driver.names.describe(id))
-        # A gateway that ends each link at once must not be dialed in a loop.
-        has_lasted = self._driver.now - dialed_at > RETRY_URGENT_INTERVALS * self._settings.probe_interval_s
-        retry = self._retries.pop(id, _Retry(dialed_at, 0))
-        has_worked = uplink is not None and has_lasted and not uplink.is_doubted
-        if not has_worked:
-            put_bounded(self._retries, id, _Retry(dialed_at, retry.failures + 1), REMEMBERED_MAX)
+        self._candidates.record_end(id, dialed_at, has_worked=uplink is not None and not uplink.is_doubted)
         self._wake.set()
 
     async def _serve(self, gateway: Record, link: Link, nursery: trio.Nursery) -> None:
@@ -277,8 +216,8 @@ class Uplinks:
     def _add(self, id: MemberId, link: Link) -> None:
         """Count on a link that the gateway has confirmed, and name the gateway in this node's record."""
         was_cut_off = not self._heard_links()
-        if was_cut_off:  # the failures of the other candidates were probably this node's own
-            self._retries.update({one: _Retry(retry.dialed_at, 1) for one, retry in self._retries.items() if one != id})
+        if was_cut_off:
+            self._candidates.excuse_all_but(id)
         self._links[id] = _Uplink(link)
         self._wake.set()
         sound = self._sound_links()
