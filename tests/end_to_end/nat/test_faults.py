@@ -97,9 +97,14 @@ def test_new_public_address_causes_no_false_verdict(running):
     print("false suspicions:", *running.accusations("member-suspect"), sep="\n")
 
 
-@pytest.mark.parametrize(("fault", "cause"), [("kill", Cause.EXITED), ("power cut", Cause.HOST_SILENT)])
-def test_death_of_a_device_is_known_like_that_of_a_server(running, fault, cause):
-    """The cause of a verdict decides which timeout applies."""
+@pytest.mark.parametrize(
+    ("fault", "causes"), [("kill", {Cause.EXITED, Cause.HOST_SILENT}), ("power cut", {Cause.HOST_SILENT})]
+)
+def test_death_of_a_device_is_known_like_that_of_a_server(running, fault, causes):
+    """The cause of a verdict decides which timeout applies.
+
+    If a datagram arrives while the process is dying, its kernel resets the links, which is no evidence of an exit.
+    """
     begin, end = FAULTS[fault]
     device = running.devices[0]
     victims = [device, running.servers[2]]
@@ -112,4 +117,5 @@ def test_death_of_a_device_is_known_like_that_of_a_server(running, fault, cause)
         watch(running, WARM_UP_S, victims)
 
     verdicts = (entry for host in running.hosts for entry in host.history("member-failed"))
-    assert DIAL_ONLY_NOTES[cause] in {entry.get("note") for entry in verdicts if entry["name"] == device.name}
+    notes = {entry.get("note") for entry in verdicts if entry["name"] == device.name}
+    assert notes & {DIAL_ONLY_NOTES[cause] for cause in causes}
