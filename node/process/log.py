@@ -20,8 +20,8 @@ LOGGERS = (
     *(
         f"shoal.{name}"
         for name in (
-            "address", "agent", "catalog", "check", "dns", "driver", "events", "handler", "http", "join", "journal",
-            "license", "member", "node", "rpc", "service", "state", "stream", "tls", "token", "trace",
+            "address", "agent", "catalog", "check", "dns", "driver", "events", "gateway", "handler", "http", "join",
+            "journal", "license", "member", "node", "rpc", "service", "state", "stream", "tls", "token", "trace",
         )
     ),
 )  # fmt: skip
