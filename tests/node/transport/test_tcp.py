@@ -197,7 +197,7 @@ async def open_and_hold(parts: NodeHarness, address: Address) -> trio.SocketStre
 async def test_stream_keeps_its_slot_until_the_peer_closes(
     served: Served, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stream_slots, "PROVEN_MAX", 4)
+    monkeypatch.setattr(served.server._slots, "_proven_max", 4)
     newcomer = await _newcomer(nursery, served)
     await newcomer.join(served.address)
     held = [await open_and_hold(newcomer.parts, served.address) for _ in range(20)]

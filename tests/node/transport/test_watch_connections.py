@@ -17,7 +17,7 @@ from shoal.node.process.program import run_program
 from shoal.node.process.systemd import Notifier
 from shoal.node.services.checks.script import Tail, read_tail
 from shoal.node.storage.key_file import write_key_file
-from shoal.node.transport import stream_slots, tcp
+from shoal.node.transport import tcp
 from shoal.protocol.swim.effects import StreamClose
 from tests.shoal.embedding.forking import open_files
 from tests.support.polling import until, wait_until
@@ -77,7 +77,7 @@ async def test_only_the_dialing_side_sends_keepalives(config):
 @pytest.mark.slow
 async def test_watches_leave_the_only_slot_to_a_join(config, monkeypatch):
     async with open_node(config("a")) as a, open_peer(config, "b", a) as b:
-        monkeypatch.setattr(stream_slots, "PROVEN_MAX", 1)
+        monkeypatch.setattr(a.streams._slots, "_proven_max", 1)
         before = watches(a)
         await until(lambda: not a.streams._slots, SOON_S)
         async with open_peer(config, "c", a, b):
