@@ -12,7 +12,7 @@ from tests.end_to_end.nat.exchanges import check_events, check_everything, check
 from tests.end_to_end.nat.internet import PRIVATE, SETTLE_S
 from tests.support.polling import hold_for, wait_until
 
-pytestmark = pytest.mark.end_to_end
+pytestmark = [pytest.mark.end_to_end, pytest.mark.long]
 
 QUIET_S = 45.0
 """Longer than an agent waits before it doubts its address or a path."""
@@ -42,7 +42,6 @@ def test_two_devices_with_one_address_talk_and_one_dies(internet):
     assert internet.private_packets() == {}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("is_mapped", [False, True], ids=["public", "with the devices' address"])
 def test_devices_are_full_members(internet, is_mapped):
     internet.add_server(is_mapped=is_mapped)
@@ -53,7 +52,6 @@ def test_devices_are_full_members(internet, is_mapped):
     assert_healthy(internet)
 
 
-@pytest.mark.long
 def test_device_with_a_servers_advertised_address_displaces_nobody(internet):
     """The device cannot send to that server, because its kernel keeps the packets. Other members relay its probes."""
     servers = [internet.add_server() for _ in range(3)]
@@ -71,7 +69,6 @@ def test_device_with_a_servers_advertised_address_displaces_nobody(internet):
     assert internet.accusations("member-failed", excused=[device]) == []
 
 
-@pytest.mark.long
 def test_devices_join_a_cluster_with_tls_by_token(fleet, tmp_path):
     first, *others = fleet.hosts
     with first.run_in():
