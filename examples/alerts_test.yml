@@ -157,7 +157,7 @@ tests:
             exp_annotations:
               summary: "a is unreachable at its advertised address"
               runbook: >-
-                Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port.
+                Correct its `--advertise` address, or allow incoming UDP and TCP on the gossip port. If it cannot accept connections, as behind NAT, start it with `--dial-only`.
       - {eval_time: 6m, alertname: ShoalPathFaulty, exp_alerts: []}
       - eval_time: 80m
         alertname: ShoalPathFaulty
