@@ -16,7 +16,7 @@ from shoal.protocol.security.channel import Channel
 from shoal.protocol.wire.link import LinkMessage, decode_link_message, encode_link_message
 
 QUEUED_MAX = 256
-"""Messages that wait on one link, about 350 kB. Further ones are dropped, as a router drops datagrams."""
+"""Messages that wait behind a link's current write, about 350 kB. Further ones are dropped, as by a router."""
 READ_SIZE = 16_384
 CLOSE_S = 0.1
 """How long to wait for the kernel to take a close frame."""
