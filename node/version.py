@@ -1,3 +1,3 @@
 """The version of this software, in member records and in `shoal version`."""
 
-VERSION = "0.12.0"
+VERSION = "0.13.0"
