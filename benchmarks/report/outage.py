@@ -6,9 +6,9 @@ host sooner without being any better at detecting it, so the pages show the two 
 
 from shoal.protocol.swim.settings import Settings, suspicion_shortest_s
 
-SHOAL_S = 4.9
-"""A probe of 1 s and the host timeout of 4 s, less 0.1 s because the last ping leaves before the timeout ends.
-tests/simulations/test_detection_bound.py checks that a slightly shorter outage fails no member."""
+SHOAL_S = 4.85
+"""A probe of 1 s and the host timeout of 4 s, less a margin because the last ping leaves before the timeout ends.
+tests/simulations/test_detection_bound.py checks that an outage of this length fails no member."""
 
 
 def tolerated_outages_s(node_count: int) -> dict[str, float]:

@@ -195,6 +195,7 @@ PARTS = {
     "hogs": Part("compare --peers= --hog-s 30", "", _read_comparison),
     "watch": Part("compare --peers= --only watch --repetitions 1", f"--nodes {NODE_COUNT}", _read_comparison),
     "startup": Part("startup", "", _read_figures, is_optional=True),
+    "production": Part("startup --only production", "--rounds 5", _read_figures, is_optional=True),
     "messaging": Part("compare --only events", "", _read_comparison, peers="serf", is_optional=True),
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
     "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),

@@ -46,7 +46,7 @@ class Headline(NamedTuple):
 
     row: Comparison
     elsewhere: Mapping[str, tuple[str, str]] = {}
-    """The part and key of the reading, for each product that the row's own part does not run."""
+    """The part and key of the reading, for each product whose figure does not come from the row's own part."""
 
     def find_reading(self, results: Results, product: str) -> Reading | None:
         """Return a product's reading, or None if it has not been measured."""
@@ -114,8 +114,8 @@ HEADLINES = (
     ),
     Headline(Comparison("dns", "A 3", "CPU per DNS lookup of a service", "µs")),
     Headline(
-        Comparison("idle", "rss_http", "Memory per idle node (RSS)", "MiB"),
-        elsewhere={"consul": (PROPAGATION_PARTS[20], "memory")},
+        Comparison("idle", "rss_http", "Memory (RSS) of a production host, beside idle agents of the others", "MiB"),
+        elsewhere={"shoal": ("production", "host"), "consul": (PROPAGATION_PARTS[20], "memory")},
     ),
 )
 """Membership, discovery, large faults and memory. The rows must show where Shoal loses as well as where it wins."""
@@ -139,7 +139,7 @@ def render_summary(results: Results, other: str) -> str:
 def _format_outages(node_count: int, products: Iterable[str]) -> list[str]:
     """Return the label of the tolerated outage, and a cell for each product."""
     outages_s = tolerated_outages_s(node_count)
-    cells = [f"{outages_s[name]:.1f} s" if name in outages_s else ABSENT for name in products]
+    cells = [f"{outages_s[name]:.2f} s" if name in outages_s else ABSENT for name in products]
     return [f"Outage tolerated among {node_count} (computed, not measured)", *cells]
 
 

@@ -206,6 +206,8 @@ def _startup(part: PartResult) -> Table:
     """List this tree's figures, and their ratios to those of the previous release."""
     table = Table(part, ["", "Shoal", "Ratio to the previous release"])
     for key, label, unit in startup.ROWS:
+        if f"shoal: {key}" not in part.readings:
+            continue
         ours = table.cell(f"shoal: {key}", label, unit, with_range=True)
         table.rows.append([label, ours, table.cell(f"ratio: {key}", label, "times", with_range=True)])
     return table
@@ -308,6 +310,7 @@ def build_tables(results: Results) -> dict[str, Table]:
         "idle": partial(_comparison, rows=IDLE),
         "watch": _watch,
         "startup": _startup,
+        "production": _startup,
         "messaging": partial(_comparison, rows=MESSAGING),
         "scale": lambda part: _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE),
         "routes": _routes,

@@ -6,6 +6,7 @@ from html import escape
 
 import pytest
 
+from shoal.benchmarks import startup
 from shoal.benchmarks.command import main
 from shoal.benchmarks.compare.summary import ComparisonSummary
 from shoal.benchmarks.report import command, parts
@@ -100,25 +101,29 @@ def test_headlines_leave_out_unmeasured_rows_and_mark_unmeasured_products() -> N
     head, _, host, outage, burst = render_headlines(results).splitlines()
     assert head.endswith("| Shoal | Serf 1.2 | Consul 3.4 |")
     assert host.endswith("| 5.50 s | 10.0 s | - |")
-    assert outage.endswith("32 (computed, not measured) | 4.9 s | 7.0 s | - |")
+    assert outage.endswith("32 (computed, not measured) | 4.85 s | 7.02 s | - |")
     assert burst.endswith("† | 2.00 s | - | 1.00 s |")
 
 
-def test_headline_for_memory_takes_only_consuls_figure_from_another_part() -> None:
+def test_headline_for_memory_shows_a_production_host() -> None:
     results = {"idle": make_part({"shoal: rss_http": 60, "serf: rss_http": 15})}
-    assert render_headlines(results).endswith("| 60.0 MiB | 15.0 MiB | - |\n")
+    assert "MiB" not in render_headlines(results)
+    results["production"] = make_part({"shoal: host": 90, "0.1.0: host": 99})
+    assert render_headlines(results).endswith("| 90.0 MiB | 15.0 MiB | - |\n")
     results["propagation20"] = make_part({"shoal: memory": 55, "consul: memory": 40})
-    assert render_headlines(results).endswith("| 60.0 MiB | 15.0 MiB | 40.0 MiB |\n")
+    assert render_headlines(results).endswith("| 90.0 MiB | 15.0 MiB | 40.0 MiB |\n")
 
 
 def test_every_headline_is_measured_and_repeats_a_row_of_a_summary() -> None:
     table = render_headlines(read_results(ROOT))
     assert all(f"| {headline.row.label}" in table for headline in HEADLINES)
     summarized = {(row.part, row.key): row for rows in SUMMARIES.values() for row in rows}
+    units = {source: row.unit for source, row in summarized.items()}
+    units |= {("production", key): unit for key, _, unit in startup.ROWS}
     for row, elsewhere in HEADLINES:
         original = summarized[row.part, row.key]
         assert row._replace(label=original.label) == original
-        assert all(summarized[source].unit == row.unit for source in elsewhere.values())
+        assert all(units[source] == row.unit for source in elsewhere.values())
 
 
 @pytest.mark.slow
@@ -198,7 +203,7 @@ def test_overlapping_ranges_are_level():
     assert "| 9.12 s (5.57 to 12.0) | 10.8 s (10.6 to 11.4) | Level |\n" in table
 
 
-@pytest.mark.parametrize(("part", "node_count", "serf_outage"), [("faults32", 32, "7.0 s"), ("faults", 100, "9.0 s")])
+@pytest.mark.parametrize(("part", "node_count", "serf_outage"), [("faults32", 32, "7.02 s"), ("faults", 100, "9.00 s")])
 def test_dead_host_shows_its_rounds_the_slowest_and_the_tolerated_outage(part, node_count, serf_outage):
     summary = ComparisonSummary(["shoal", "serf"])
     for extra_s in [0.0] * 11 + [0.5]:
@@ -210,7 +215,7 @@ def test_dead_host_shows_its_rounds_the_slowest_and_the_tolerated_outage(part, n
     host, outage = render_summary({part: result}, "serf").splitlines()[2:]
     assert f"1 of {node_count}, 12 rounds" in host
     assert host.endswith("| 5.50 s (5.50 to 6.00) | 9.00 s (9.00 to 9.50) | Shoal |")
-    assert outage.endswith(f"{node_count} (computed, not measured) | 4.9 s | {serf_outage} | Serf |")
+    assert outage.endswith(f"{node_count} (computed, not measured) | 4.85 s | {serf_outage} | Serf |")
 
 
 @pytest.mark.parametrize("other", SUMMARIES)
