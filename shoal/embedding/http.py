@@ -1,5 +1,7 @@
 """Serves the agent's HTTP listeners from an embedded node. Imported only if the program asks for them."""
 
+from contextlib import ExitStack
+
 import trio
 
 from shoal.agent.http import start_http
@@ -22,14 +24,15 @@ def check_settings(config: Config) -> None:
         )
 
 
-async def start(nursery: trio.Nursery, facade: Facade, config: Config) -> str:
+async def start(nursery: trio.Nursery, facade: Facade, config: Config, recorded: ExitStack) -> str:
     """Serve until the nursery is canceled. Return the URL of `http`, or of `consul_http` if that is the only one.
 
     This returns only once Quart has been imported, so the program can safely fork afterward.
+    Local commands find the listener through the data directory until `recorded` is closed.
     """
     try:
         # An agent accepts more connections by raising the limit of open files, which here belongs to the program.
-        listening = await start_http(nursery, facade, config, trio.Event(), CONNECTIONS_MAX)
+        listening = await start_http(nursery, facade, config, trio.Event(), CONNECTIONS_MAX, recorded)
     except InvalidRequest as error:
         raise StartFailed(str(error)) from None
     return listening.url
