@@ -2,17 +2,23 @@
 
 import os
 import shutil
+import socket
+import ssl
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
+import trio
 
 import shoal
 from shoal.agent.dry_run import check_start
 from shoal.agent.handlers.webhook_sender import DeliveryFailed, post
 from shoal.node.config.handlers import parse_spec
+from shoal.node.services.checks.tcp import check_tcp
 from shoal.node.transport.http import tls
 from shoal.protocol.catalog.check import CheckStatus
 from shoal.protocol.error import InvalidRequest
+from tests.node.services.checks import grpc_server, sample
 from tests.node.services.checks.tls_service import KINDS, serving_tls
 from tests.shoal.agent.reload_harness import reloading
 from tests.support.certificate import Authority
@@ -61,6 +67,50 @@ async def test_each_node_of_a_process_has_its_own(kind, ca, tmp_path):
         assert not await _passes(wary, service.check())
         assert await _passes(wary, service.check(tls_skip_verify=True))
         assert not await _passes(plain, service.check(tls_skip_verify=True))
+
+
+async def _check_tls13_server(ca, client_issuer, behavior="waits"):
+    """Run a TCP check against a server that requires a certificate from `ca`. `behavior` follows its handshake."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_cert_chain(*ca.issue("web"))
+    context.load_verify_locations(ca.certificate)
+
+    async def serve(tcp):
+        with tcp.socket.dup() as duplicate:
+            blocking = socket.socket(fileno=duplicate.detach())
+        blocking.settimeout(10)
+        await trio.to_thread.run_sync(serve_blocking, blocking)
+        if behavior == "hangs":
+            await trio.sleep_forever()
+
+    def serve_blocking(tcp):
+        """Unlike Trio, a blocking socket sends the alert when a handshake fails."""
+        with suppress(OSError), context.wrap_socket(tcp, server_side=True) as stream:
+            if behavior == "greets":
+                stream.sendall(b"220 ready\r\n")
+            if behavior in ("waits", "greets"):
+                stream.recv(1)
+
+    client = tls.ClientTls.load(ca.certificate.read_text(), client_issuer and client_issuer.issue("agent"))
+    async with grpc_server.serving(serve) as port:
+        return await check_tcp(sample.definition(tcp=f"127.0.0.1:{port}", tcp_use_tls=True, timeout_s=1.0), client)
+
+
+async def test_tcp_check_fails_if_a_tls13_server_rejects_the_certificate(ca, tmp_path):
+    result = await _check_tls13_server(ca, Authority.make(tmp_path / "other"))
+    assert result.status is CheckStatus.CRITICAL
+    assert "alert" in result.output
+
+
+@pytest.mark.parametrize("behavior", ["waits", "greets", "closes", "hangs"])
+async def test_tcp_check_passes_if_a_tls13_server_accepts_the_certificate(ca, behavior):
+    assert (await _check_tls13_server(ca, ca, behavior)).status is CheckStatus.PASSING
+
+
+async def test_tcp_check_without_a_certificate_ends_with_its_own_handshake_as_in_consul(ca):
+    assert (await _check_tls13_server(ca, None)).status is CheckStatus.PASSING
 
 
 async def test_system_cas_stay_trusted(ca, tmp_path, monkeypatch):
