@@ -118,6 +118,10 @@ class AddressBook:
         """Record when a contact from an earlier run went missing, without scheduling a retry."""
         self._losses.add(id, since)
 
+    def missing_since(self, id: MemberId) -> float | None:
+        """Return when a contact went missing, or None if it has not. Contacts that were lost together share a time."""
+        return self._losses.began_at(id)
+
     def try_from(self, id: MemberId, at: float) -> None:
         """Schedule a retry with the backoff reset. A contact that was not missing yet counts as missing from then."""
         if id not in self._losses:

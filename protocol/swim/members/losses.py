@@ -43,6 +43,10 @@ class ContactLosses:
     def __contains__(self, id: MemberId) -> bool:
         return id in self._loss_of
 
+    def began_at(self, id: MemberId) -> float | None:
+        """Return when a contact's loss began, or None if the contact is not missing."""
+        return self._loss_of.get(id)
+
     def add(self, id: MemberId, since: float) -> None:
         """Put a contact in the loss that was under way when it went missing, or else begin one."""
         self.discard(id)

@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from shoal.api.facade.status.causes import CAUSE_ADVICE, ProblemCause
 from shoal.protocol.ulid import format_ulid
 from shoal.simulations.operations import simulated
 from tests.support.effort import long_cases
@@ -114,3 +115,62 @@ async def test_note_ends_when_the_host_is_back_with_the_current_key(cluster):
     await cluster.converge()
     await trio.sleep(30)
     assert not await notes_about(n1, n3)
+
+
+async def is_told_to_replace_its_key(machine):
+    findings = (await machine.status())["findings"]
+    return CAUSE_ADVICE[ProblemCause.WRONG_KEY] in [one["advice"] for one in findings]
+
+
+@pytest.mark.parametrize("removal", ["reaping", "force-leave"])
+@pytest.mark.parametrize(("survivor", "absent"), [("n1", "n2"), ("n2", "n1")])
+@simulated(nodes=2, reap_after=REAP_AFTER_S)
+async def test_only_the_locked_out_one_of_two_hosts_is_told_to_replace_its_key(cluster, survivor, absent, removal):
+    survivor, absent = cluster[survivor], cluster[absent]
+    await trio.sleep(SETTLED_S)
+    await absent.lose()
+    await trio.sleep(30)
+    if removal == "reaping":
+        await trio.sleep(REAP_AFTER_S)
+    else:
+        await survivor.force_leave(absent.name)
+    await rotate(survivor)
+    await absent.start()
+
+    async def check():
+        await trio.sleep(60)
+        assert await notes_about(survivor, absent)
+        assert await survivor.is_ready()
+        assert await is_told_to_replace_its_key(absent)
+
+    await check()
+    await trio.sleep(REAP_AFTER_S)  # each has now reaped the other
+    await survivor.restart()
+    await absent.restart()
+    await check()
+
+
+@pytest.mark.parametrize("clock_error_s", [0, -86_400])
+@pytest.mark.parametrize("survivor_joined", ["before", "after"])
+@simulated(nodes=1, reap_after=REAP_AFTER_S)
+async def test_earlier_rotation_does_not_hide_that_a_host_is_locked_out(cluster, survivor_joined, clock_error_s):
+    absent = cluster["n1"]
+    if survivor_joined == "before":
+        await cluster.add()
+    await trio.sleep(SETTLED_S)
+    await rotate(absent)
+    if survivor_joined == "after":
+        cluster.key_file.write_text((absent.data_dir / "cluster.key").read_text())
+        await trio.sleep(5)
+        await cluster.add()
+    await trio.sleep(SETTLED_S)
+    await absent.lose()
+    await trio.sleep(REAP_AFTER_S + 30)
+    await rotate(cluster["n2"])
+    absent.shift_clock(clock_error_s)
+    await absent.start()
+    await trio.sleep(REAP_AFTER_S + 30)
+    await absent.restart()
+    await trio.sleep(60)
+    assert await is_told_to_replace_its_key(absent)
+    assert await notes_about(cluster["n2"], absent)
