@@ -174,3 +174,19 @@ async def test_earlier_rotation_does_not_hide_that_a_host_is_locked_out(cluster,
     await trio.sleep(60)
     assert await is_told_to_replace_its_key(absent)
     assert await notes_about(cluster["n2"], absent)
+
+
+@simulated(nodes=3, reap_after=REAP_AFTER_S)
+async def test_locked_out_host_that_rotates_its_own_key_is_still_told_to_replace_it(cluster):
+    n1, _, n3 = cluster.machines
+    await trio.sleep(SETTLED_S)
+    await n3.lose()
+    await trio.sleep(REAP_AFTER_S + 30)
+    await rotate(n1)
+    await n3.start()
+    await trio.sleep(REAP_AFTER_S + 30)
+    await rotate(n3)
+    await n3.restart()
+    await trio.sleep(60)
+    assert await is_told_to_replace_its_key(n3)
+    assert not await is_told_to_replace_its_key(n1)
