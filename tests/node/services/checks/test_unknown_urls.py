@@ -19,6 +19,11 @@ async def _print_url(monkeypatch, url, **fields):
         ("postgres://app:hunter2@db/orders", "postgres://app:***@db/orders"),
         ("redis://:p@ss@cache:6379", "redis://:***@cache:6379"),
         ("https://db/up?full=1&api_key=hunter2&x=y", "https://db/up?full=1&api_key=***&x=y"),
+        ("postgres://app:Ab3/xY+z9@db/x", "postgres://app:***@db/x"),
+        ("amqp://guest:p#ss1@mq", "amqp://guest:***@mq"),
+        (r"postgres:\/\/a:hunter2@db", r"postgres:\/\/a:***@db"),
+        ("https://db/?a=1&amp;token=hunter2&amp;b=2", "https://db/?a=1&amp;token=***&amp;b=2"),
+        (r"https://db/?a=1\u0026token=hunter2\u0026b=2", r"https://db/?a=1\u0026token=***\u0026b=2"),
     ],
 )
 async def test_url_from_a_variable(monkeypatch, url, shown):
@@ -37,6 +42,7 @@ async def test_password_that_the_size_limit_cuts(monkeypatch):
         "http://db:5432?mail=ann@example.com",
         '{"url":"http://db:5432","owner":"ann@example.com"}',
         "http://[::1]:80 as ann@example.com",
+        "tcp://db:5432,owner=ops@example.com",
         "postgresql://postgres@db",
         "http://db/up?auth=false&service=web",
         "postgres://app:***@db/?token=***",
