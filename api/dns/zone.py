@@ -91,7 +91,7 @@ class _Found(msgspec.Struct, frozen=True):
     records: tuple[Record, ...] = ()
     alias: Labels = ()
     ttl: int = 0
-    """Of the alias."""
+    """The TTL of the CNAME record for `alias`, in seconds."""
     limit: int = 0
 
 
