@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
+from shoal.node.journal.journal import SPOOL_S
 from shoal.simulations.processes.agent_process import AgentProcess
 from shoal.simulations.processes.cluster import Cluster, running_cluster
 from tests.end_to_end.dashboard.page_checks import expect
@@ -281,6 +282,7 @@ def test_lanes_have_every_state_that_the_agent_had(page: Page, tmp_path: Path) -
         n3.kill()
         sample(web="degraded", db="down")
 
+        time.sleep(SPOOL_S)  # a crash loses the entries that are still waiting to be written
         n1.kill()
         stopped = time.time() + HELD_S / 2
         deregister(n2, "pay", "cache")
