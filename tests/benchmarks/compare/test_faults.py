@@ -112,7 +112,8 @@ def test_split_silently_drops_traffic_between_the_sides_only():
 @pytest.mark.usefixtures("switch")
 @pytest.mark.parametrize("stage", FAULTS)
 def test_stage_reports_all_of_its_rows(stage, capsys):
-    assert main(["compare", "--tiny", "--json", "--peers=", "--nodes", "4", "--only", stage]) == 0
+    rounds = ["--repetitions", "2"] * (stage == "partition")  # a cluster is on standby only between several rounds
+    assert main(["compare", "--tiny", "--json", "--peers=", "--nodes", "4", "--only", stage, *rounds]) == 0
     figures = {line["key"]: line["figures"]["shoal"]["median"] for line in json.loads(capsys.readouterr().out)["lines"]}
     assert set(figures) == {"formation_failed", *(row.key for row in ROWS if row.stage == stage)}
     if stage != "transient":
