@@ -34,6 +34,17 @@ def test_a_sync_with_a_restarted_member_ends_the_doubt_only_once_it_is_listed():
     assert not HistoryTrial.of(9027, history).run().violations
 
 
+@pytest.mark.slow
+def test_a_sync_with_a_peer_that_withholds_a_member_does_not_remove_it():
+    """The restarted n3 syncs with n2, which withholds n5 after the skip. Meanwhile n4 has a complete view."""
+    history = History.parse(
+        "wan 4 drill; put-entry 3 n3; put-entry 2 n1; wait 18.7; lose n1; prune n4; add; wait 131.7; put-entry 1 n5; "
+        "delete-entry 1 n3; wait 16.9; lose n3; wait 90.8; prune n2; put-entry 3 n5; put-entry 3 n2; wait 19.1; "
+        "expect-anywhere web n4; skip-days 2; wait 15.5; start n3"
+    )
+    assert not HistoryTrial.of(8172, history).run().violations
+
+
 def test_random_histories_in_ci_have_network_faults_and_deregistrations():
     histories = [generate_small(seed) for seed in CI_SEEDS]
     assert {step.operation for one in histories for step in one.steps} >= {Operation.SPLIT, *EPISODE_OPERATIONS}
