@@ -36,5 +36,6 @@ def test_no_false_verdict_and_status_names_the_old_servers(internet, tmp_path, s
     print("warnings:", *internet.warnings(), sep="\n")
     for host in (*new, *devices):
         findings = json.loads(host.shoal("status", "--json").stdout)["findings"]
-        assert [(one["kind"], one["members"]) for one in findings] == [("upgrade-needed", ["s3", "s4"])]
+        found = {one["kind"]: one["members"] for one in findings}
+        assert found == {"upgrade-needed": ["s3", "s4"], "versions-differ": ["s3", "s4"]}
     assert internet.private_packets().keys() <= {server.name for server in old}
