@@ -45,6 +45,19 @@ def test_a_sync_with_a_peer_that_withholds_a_member_does_not_remove_it():
     assert not HistoryTrial.of(8172, history).run().violations
 
 
+@pytest.mark.long
+def test_a_count_from_before_any_registration_does_not_end_the_wait_for_facts():
+    """After the last heal, the restarted n6 gets the first fact of n2 one datagram before the others."""
+    history = History.parse(
+        "lan 6 drill host-timeout=10 link-timeout=30 dc2=n3,n4 dc3=n5,n6; register n3 n5; external n3 n5; slow-dc 75 "
+        "n5 n1 n3; wait 25; register n2; stop n1; split n2; restart n3 n4 n5 n6; start n1; wait 45; heal; "
+        "expect-anywhere web n6; slow-dc 75 n5 n1 n3; wait 25; deregister n2; wait 25; register n2; stop n1; split "
+        "n2; restart n3 n4 n5 n6; start n1; expect-anywhere web n6; wait 10; heal; slow-dc 75 n5 n1 n3; wait 25; "
+        "expect web n5; deregister n2"
+    )
+    assert not HistoryTrial.of(8193, history).run().violations
+
+
 def test_random_histories_in_ci_have_network_faults_and_deregistrations():
     histories = [generate_small(seed) for seed in CI_SEEDS]
     assert {step.operation for one in histories for step in one.steps} >= {Operation.SPLIT, *EPISODE_OPERATIONS}
