@@ -31,6 +31,10 @@ class RequiredDoubt:
     is_isolation: bool
     counts_from: float
     """The last time at which the node had no verdict yet, or was still isolated."""
+    pending: set[Member]
+    """The members that had gone silent earlier, and had no verdict yet."""
+    has_begun: bool = False
+    """Whether a verdict on one of `pending` has shown the large loss, before the first verdict on one of `lost`."""
     has_all_verdicts: bool = False
 
 
@@ -63,8 +67,9 @@ class LargeLosses:
         alive_count = len(alive | connected) + 1
         if is_large(lost, alive_count):
             is_isolation = not is_across_restart and len(lost) + 1 == alive_count
+            pending = set(self._node.awaited) - connected - lost
             self.required = RequiredDoubt(
-                lost, alive_count, truth.now, connected, is_across_restart, is_isolation, counts_from=truth.now
+                lost, alive_count, truth.now, connected, is_across_restart, is_isolation, truth.now, pending
             )
 
     def _is_silent(self, member: Member, *, is_across_restart: bool) -> bool:
@@ -90,7 +95,13 @@ class LargeLosses:
         truth, node = self._truth, self._node
         judged = doubt.lost.difference(node.awaited)
         doubt.has_all_verdicts |= judged == doubt.lost
-        if doubt.is_isolation or not (judged or doubt.has_all_verdicts):
+        # A loss is doubted from its first verdict, and that may be on a member that went silent a little earlier.
+        if judged_earlier := doubt.pending.difference(node.awaited):
+            doubt.pending -= judged_earlier
+            suspects = {member for member in doubt.lost if node.status_of(member) == "suspect"}
+            failed = {member for member in judged_earlier if node.status_of(member) == "failed"}
+            doubt.has_begun |= bool(failed) and is_large(suspects | failed, doubt.alive_count + len(failed))
+        if doubt.is_isolation or not (judged or doubt.has_all_verdicts or doubt.has_begun):
             doubt.counts_from = truth.now
         if doubt.has_all_verdicts:
             doubt.lost -= node.paths.connected | node.may_see_left

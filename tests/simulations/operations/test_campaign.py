@@ -58,6 +58,12 @@ def test_a_count_from_before_any_registration_does_not_end_the_wait_for_facts():
     assert not HistoryTrial.of(8193, history).run().violations
 
 
+@pytest.mark.slow
+def test_doubt_counts_from_the_first_verdict_of_overlapping_losses():
+    history = History.parse("local 7 host-timeout=40; pause n5; wait 21.8; pause n1 n3 n6 n7; wait 79.9")
+    assert not HistoryTrial.of(8256, history).run().violations
+
+
 def test_random_histories_in_ci_have_network_faults_and_deregistrations():
     histories = [generate_small(seed) for seed in CI_SEEDS]
     assert {step.operation for one in histories for step in one.steps} >= {Operation.SPLIT, *EPISODE_OPERATIONS}
