@@ -3,7 +3,7 @@
 from shoal.protocol.swim.values.event import EventsDelivered, EventsLost, UserEvent
 from shoal.protocol.ulid import MemberId
 from shoal.simulations.checkers.checker import Checker, Report
-from shoal.simulations.world import Step, World
+from shoal.simulations.world import Node, Step, World
 from shoal.simulations.world.messaging import FiredEvent, RunKey
 
 AGE_ERROR_S = 2.0
@@ -70,9 +70,27 @@ class EventsInOrder(Checker):
 
 
 class NoOldEvents(Checker):
-    """A newcomer delivers no event that was fired before it started."""
+    """A newcomer delivers no event that was fired before it started.
+
+    An event's age also omits the time that it waited in the socket of a paused member, which may then pass it on.
+    """
 
     name = "no-old-events"
+
+    def __init__(self, world: World, report: Report) -> None:
+        super().__init__(world, report)
+        self._pauses: dict[int, tuple[float, Node]] = {}
+        """When each node's last pause began."""
+
+    def see_event(self, at: float, kind: str, node: Node | None, text: str) -> None:
+        """Record the beginning of a pause."""
+        if kind == "pause" and node is not None and node.paused_until < at:
+            self._pauses[node.index] = (at, node)
+
+    def _longest_wait_s(self, fired_at: float, now: float) -> float:
+        """Return how long an event can have waited for a member that has resumed since."""
+        ended = ((at, node.paused_until) for at, node in self._pauses.values() if fired_at < node.paused_until <= now)
+        return max((until - max(at, fired_at) for at, until in ended), default=0.0)
 
     def see_step(self, step: Step, touched: tuple[MemberId, ...]) -> None:
         """Compare the time at which each batch's oldest event was fired with the age of the node's disk."""
@@ -80,7 +98,10 @@ class NoOldEvents(Checker):
             if type(effect) is EventsDelivered and effect.events:
                 event = effect.events[0]
                 fired = _find(self.world, (event.sender, event.run), event.number)
-                if fired is not None and (early_s := step.node.disk.created_at - fired.at) > AGE_ERROR_S:
+                if fired is None:
+                    continue
+                early_s = step.node.disk.created_at - fired.at
+                if early_s > AGE_ERROR_S and early_s > AGE_ERROR_S + self._longest_wait_s(fired.at, step.at):
                     text = f"delivered {_describe(self.world, event)}, fired {early_s:.3f} s before it started"
                     self.violate(step.at, step.node, text)
 
