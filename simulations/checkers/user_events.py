@@ -101,7 +101,8 @@ class NoOldEvents(Checker):
                 if fired is None:
                     continue
                 early_s = step.node.disk.created_at - fired.at
-                if early_s > AGE_ERROR_S and early_s > AGE_ERROR_S + self._longest_wait_s(fired.at, step.at):
+                allowed_s = AGE_ERROR_S + self._longest_wait_s(fired.at, step.at)
+                if early_s > allowed_s:
                     text = f"delivered {_describe(self.world, event)}, fired {early_s:.3f} s before it started"
                     self.violate(step.at, step.node, text)
 
