@@ -118,7 +118,9 @@ class Outages:
             if member.id and not member.has_process:
                 self._ended_at.setdefault(member, truth.now)
         if self._has_steps:
-            self.is_orderly &= sum(map(self.is_settled, truth.members)) >= KEEPERS_MIN
+            keepers = list(filter(self.is_settled, truth.members))
+            has_gateway = any(not keeper.is_device for keeper in keepers)  # or the devices depend on a bystander
+            self.is_orderly &= len(keepers) >= KEEPERS_MIN and has_gateway
 
     # --- members --------------------------------------------------------------------------------
 

@@ -64,6 +64,18 @@ def test_doubt_counts_from_the_first_verdict_of_overlapping_losses():
     assert not HistoryTrial.of(8256, history).run().violations
 
 
+@pytest.mark.slow
+def test_devices_need_the_bystander_if_it_is_their_last_gateway():
+    history = History.parse("lan 4 dial-only=n2,n4 bystander=n1; scale-down n1; lose n3")
+    assert not HistoryTrial.of(8309, history).run().violations
+
+
+@pytest.mark.slow
+def test_a_node_that_leaves_before_its_verdict_on_a_former_peer_may_wait_for_that_peer():
+    history = History.parse("lan 2 shared-seeds balancers; lose n1 n2; start n1; leave n1; start n1")
+    assert not HistoryTrial.of(8366, history).run().violations
+
+
 def test_random_histories_in_ci_have_network_faults_and_deregistrations():
     histories = [generate_small(seed) for seed in CI_SEEDS]
     assert {step.operation for one in histories for step in one.steps} >= {Operation.SPLIT, *EPISODE_OPERATIONS}
