@@ -115,7 +115,7 @@ class Observer:
         self.left_behind: set[Member] = set()
         """The members that were live when it left, until it has rejoined or stopped doubting."""
         self.left_in_doubt: set[Member] = set()
-        """The same for the members that it only remembered then, or whose failure it may have doubted. They may run."""
+        """The same for other members that may have been running: former peers without a verdict, and doubted losses."""
         self.sought_since = inf
         """When it was first started after it left those members. Later restarts do not renew its doubt."""
         self.is_out = False
@@ -407,7 +407,8 @@ class Observer:
     def on_leave(self, doubted: set[Member]) -> None:
         """Forget the cluster."""
         self.is_out = True
-        self.left_in_doubt |= doubted | set(self.awaited).difference(self.run.live_since)
+        only_remembered = set(self.awaited).difference(self.run.live_since)
+        self.left_in_doubt |= doubted | only_remembered
         self.left_behind |= self.run.live_since.keys()
         self.known.clear()
         self.saw_maintenance_at.clear()

@@ -119,7 +119,8 @@ class Outages:
                 self._ended_at.setdefault(member, truth.now)
         if self._has_steps:
             keepers = list(filter(self.is_settled, truth.members))
-            has_gateway = any(not keeper.is_device for keeper in keepers)  # or the devices depend on a bystander
+            # If only devices remain, they reach each other through a bystander, and its trouble becomes theirs.
+            has_gateway = any(not keeper.is_device for keeper in keepers)
             self.is_orderly &= len(keepers) >= KEEPERS_MIN and has_gateway
 
     # --- members --------------------------------------------------------------------------------
