@@ -38,14 +38,13 @@ class Baseline:
         return str(self.machine.get("commit", "unknown"))
 
 
-def read_baseline(file: Path, comparison: Path | None = None) -> Baseline:
-    """Read a baseline. `comparison` is the file that a new one would be written from, for the error message.
+def read_baseline(file: Path) -> Baseline:
+    """Read a baseline.
 
     Raises:
         BadBaseline: the file is missing or damaged.
     """
-    source = f" --comparison {quote_path(comparison)}" if comparison else ""
-    remedy = f"`{python_command()} -m shoal.benchmarks check --write{source} --baseline {quote_path(file)}`"
+    remedy = f"`{python_command()} -m shoal.benchmarks check --write --baseline {quote_path(file)}`"
     try:
         text = file.read_text(encoding="utf-8")
     except (OSError, UnicodeDecodeError) as error:

@@ -1,4 +1,4 @@
-"""`python -m benchmarks check [--comparison FILE] [--write] [--baseline FILE] [--by UNIT] [--tiny] [--json]`."""
+"""`python -m benchmarks check [--write] [--baseline FILE] [--by UNIT] [--tiny] [--json]`."""
 
 import json
 import sys
@@ -9,7 +9,6 @@ import click
 
 from shoal.benchmarks.arguments import json_option, tiny_option
 from shoal.benchmarks.check.baseline import DEFAULT_FILE, BadBaseline, Baseline, read_baseline, write_baseline
-from shoal.benchmarks.check.clusters import FILES, read_clusters
 from shoal.benchmarks.check.measurement import KERNEL_UNITS, Ratios, Unit, choose_kernels, measure_ratios
 from shoal.benchmarks.check.memory import measure_memory
 from shoal.benchmarks.check.start import measure_start
@@ -24,9 +23,6 @@ AGENT_LIMITS = {Unit.START: ("startup", START_LOSS_MAX), Unit.MEMORY: ("memory",
 
 @click.command("check")
 @click.option("--write", is_flag=True, help="Save the measurements as the new baseline.")
-@click.option("--comparison", type=click.Path(path_type=Path), metavar="FILE",
-              help="Instead of measuring, check this output of `compare --json` or `scale --json` against the "
-                   "one that was saved with --write. Without a saved one, only show its ratios.")  # fmt: skip
 @click.option("--baseline", "file", type=click.Path(path_type=Path), metavar="FILE", help="Use this baseline file.")
 @click.option("--by", type=click.Choice([unit.value for unit in (*KERNEL_UNITS, *AGENT_LIMITS)]), metavar="UNIT",
               help="Measure only the components (by instructions, calls or cpu), only `shoal up` (start_counts), "
@@ -35,9 +31,7 @@ AGENT_LIMITS = {Unit.START: ("startup", START_LOSS_MAX), Unit.MEMORY: ("memory",
                    "calls otherwise. Only cpu is affected by other load on the machine.")  # fmt: skip
 @tiny_option
 @json_option
-def command(
-    write: bool, comparison: Path | None, file: Path | None, by: str | None, is_tiny: bool, as_json: bool
-) -> int:
+def command(write: bool, file: Path | None, by: str | None, is_tiny: bool, as_json: bool) -> int:
     """Check the cost of each component against benchmarks/baseline.json.
 
     By default, costs are counts rather than times, so other load on the machine does not affect the result. Exit codes:
@@ -46,8 +40,6 @@ def command(
     """
     unit = Unit(by) if by else None
     try:
-        if comparison is not None:
-            return _check_clusters(comparison, file, write=write, as_json=as_json)
         if write:
             return _write(file or DEFAULT_FILE, unit, is_tiny=is_tiny)
         return _compare(file or DEFAULT_FILE, unit, is_tiny=is_tiny, as_json=as_json)
@@ -78,25 +70,6 @@ def _write(file: Path, by: Unit | None, *, is_tiny: bool) -> int:
     return GOOD
 
 
-def _check_clusters(comparison: Path, file: Path | None, *, write: bool, as_json: bool) -> int:
-    """Compare previously measured ratios with the baseline, or save them as the baseline."""
-    measured = read_clusters(comparison)
-    ((unit, now),) = measured.ratios.items()
-    is_first_run = file is None and not FILES[unit].exists()
-    file = file or FILES[unit]
-    if write:
-        write_baseline(file, measured)
-        print(f"Saved {len(now)} ratios to {file}.")
-        return GOOD
-    if is_first_run:
-        return _show(Baseline({}, {}), measured.machine, unit, compare({}, now), as_json=as_json)
-    baseline = read_baseline(file, comparison)
-    rows = compare(baseline.ratios.get(unit, {}), now)
-    if all(row.change is None for row in rows):
-        raise BadBaseline(f"The baseline {file} contains none of the ratios of this comparison.")
-    return _show(baseline, measured.machine, unit, rows, as_json=as_json)
-
-
 def _compare(file: Path, by: Unit | None, *, is_tiny: bool, as_json: bool) -> int:
     baseline = read_baseline(file)
     unit = by or _best_unit(baseline)
@@ -111,12 +84,9 @@ def _compare(file: Path, by: Unit | None, *, is_tiny: bool, as_json: bool) -> in
         rows = [row for row in rows if row.now is not None]
     if all(row.change is None for row in rows):
         raise BadBaseline(f"The baseline {file} contains none of the current kernels.")
-    return _show(baseline, this_machine().as_json(), unit, rows, as_json=as_json)
-
-
-def _show(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: list[RatioRow], *, as_json: bool) -> int:
+    machine = this_machine().as_json()
     if as_json:
-        report = {"machine": dict(machine), "unit": unit.value, "rows": [row.as_json() for row in rows]}
+        report = {"machine": machine, "unit": unit.value, "rows": [row.as_json() for row in rows]}
         print(json.dumps(report, indent=2))
     else:
         _print(baseline, machine, unit, rows)
@@ -133,20 +103,12 @@ def _best_unit(baseline: Baseline) -> Unit:
 
 
 def _print(baseline: Baseline, machine: Mapping[str, object], unit: Unit, rows: list[RatioRow]) -> None:
-    if unit is Unit.CLUSTERS:
-        print("Shoal's figures divided by the other product's.")
-    elif unit is Unit.GROWTH:
-        print("Shoal's figures divided by the theoretical value for each cluster size.")
-    elif unit is Unit.CALLS:
+    if unit is Unit.CALLS:
         print("Cost by function calls.")
     elif unit in AGENT_LIMITS:
         print("The figures are plain counts.")
     else:
         print(f"Cost by {unit.value}, relative to the reference kernel. Startup and memory figures are plain counts.")
-    if not baseline.ratios:
-        print(f"\n{format_rows(rows)}\n")
-        print("Nothing was compared, because no earlier run is saved; run with --write to make this one the baseline.")
-        return
     print(f"Now: commit {machine.get('commit')}, {machine.get('python')}; baseline: commit {baseline.commit}.")
     if machine.get("python") != baseline.python:
         print(f"The baseline was measured on {baseline.python}: the interpreter may explain some changes.")

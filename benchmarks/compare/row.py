@@ -36,8 +36,6 @@ class Row:
     """Shoal's count must be 0, and no higher than the other product's."""
     is_to_be_no_more: bool = False
     """Shoal's count must be no higher than the other product's."""
-    is_guarded: bool = False
-    """Its ratios vary little from run to run, so `check --comparison` compares them with the baseline."""
 
     @property
     def our_key(self) -> str:
@@ -99,16 +97,16 @@ ROWS = (
     Row("start_exec", "simultaneous start: first exec to last node listening", "s", "start"),
     Row("start_late", "starts not complete after 5 s", "", "start", is_count=True, is_to_be_none=True),
     Row("start_stuck", "starts not complete after 35 s", "", "start", is_count=True, is_to_be_none=True),
-    Row("cpu", "idle CPU per node", "ms/s", "idle", is_guarded=True),
-    Row("cpu", "idle CPU per node, our HTTP off", "ms/s", "idle", "cpu_off", {"bare": 1.3}, is_guarded=True),
+    Row("cpu", "idle CPU per node", "ms/s", "idle"),
+    Row("cpu", "idle CPU per node, our HTTP off", "ms/s", "idle", "cpu_off", {"bare": 1.3}),
     Row("cpu", "idle CPU per node, our HTTP on", "ms/s", "idle", "cpu_http"),
     Row("switches", "idle context switches per node", "1/s", "idle"),
     Row("rss", "RSS per node, our HTTP off", "MiB", "idle", "rss_off"),
     Row("rss", "RSS per node, our HTTP on", "MiB", "idle", "rss_http"),
-    Row("pss", "PSS per node, our HTTP off", "MiB", "idle", "pss_off", is_guarded=True),
-    Row("pss", "PSS per node, our HTTP on", "MiB", "idle", "pss_http", is_guarded=True),
+    Row("pss", "PSS per node, our HTTP off", "MiB", "idle", "pss_off"),
+    Row("pss", "PSS per node, our HTTP on", "MiB", "idle", "pss_http"),
     Row("packets", "idle packets per node, all encrypted", "1/s", "idle"),
-    Row("bytes", "idle IP bytes per node, all encrypted", "B/s", "idle", at_most={"serf": 1.0}, is_guarded=True),
+    Row("bytes", "idle IP bytes per node, all encrypted", "B/s", "idle", at_most={"serf": 1.0}),
     Row("plain_packets", "idle packets per node, only ours encrypted", "1/s", "plain", "packets"),
     Row("plain_bytes", "idle IP bytes per node, only ours encrypted", "B/s", "plain", "bytes"),
     Row("kill_suspect", "kill -9 to the first suspicion", "s", "kill"),
@@ -116,7 +114,7 @@ ROWS = (
     Row("kill_last", "kill -9 to the last observer", "s", "kill", at_most=_against(0.5, 0.8), node_counts=(20, 50)),
     Row("kill_last", "kill -9 to the last observer, our restart grace 0", "s", "no-grace", "no_grace_last",
         {"serf": 0.05}),
-    Row("kill_agree", "kill -9: first suspicion to the last observer", "s", "kill", is_guarded=True),
+    Row("kill_agree", "kill -9: first suspicion to the last observer", "s", "kill"),
     Row("restart", "restart: listening to alive everywhere", "s", "restart"),
     Row("restart_exec", "restart: exec to alive everywhere", "s", "restart"),
     Row("leave_first", "graceful leave: signal to the first observer", "s", "leave"),

@@ -9,18 +9,14 @@ import pytest
 
 from shoal.benchmarks.check import command, measurement
 from shoal.benchmarks.check.baseline import DEFAULT_FILE, BadBaseline, Baseline, read_baseline, write_baseline
-from shoal.benchmarks.check.clusters import FILES
 from shoal.benchmarks.check.measurement import KERNEL_UNITS, TINY_LABELS, Unit
 from shoal.benchmarks.check.memory import LABELS, measure_memory
 from shoal.benchmarks.check.start import measure_start
 from shoal.benchmarks.check.verdict import MEMORY_LOSS_MAX, compare, format_rows
 from shoal.benchmarks.command import main
-from shoal.benchmarks.compare.summary import ComparisonSummary
-from shoal.benchmarks.figure import figure
 from shoal.benchmarks.micro.instruction import CountFailed, count_instructions, is_countable
 from shoal.benchmarks.micro.kernel import Kernel, again, make_calls
 from shoal.benchmarks.micro.kernel_list import BY_LABEL, KERNELS, REFERENCE
-from shoal.benchmarks.scale.quantities import BY_KEY, Growth, Point
 from shoal.simulations.machine import ROOT
 
 needs_valgrind = pytest.mark.skipif(not is_countable(), reason="valgrind is not installed")
@@ -225,84 +221,6 @@ def test_failed_startup_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.chdir(tmp_path)
     with pytest.raises(CountFailed, match="broken on purpose"):
         measure_start()
-
-
-def _write_comparison(file: Path, cpu: float, *peers: str) -> str:
-    """Write the output of a 20-node comparison with the given CPU usage for Shoal, and 1 ms/s for each peer."""
-    summary = ComparisonSummary(["shoal", *peers])
-    summary.add("shoal", 20, {"cpu": cpu, "start": 9.0, "pss_off": 20.0, "kill_agree": 2.0})
-    for peer in peers:
-        summary.add(peer, 20, {"cpu": 1.0, "start": 1.0, "pss": 10.0, "kill_agree": 4.0})
-    lines = [line.as_json() for line in summary.lines(20)]
-    file.write_text(json.dumps({"machine": {"python": "CPython 3.11.7", "commit": "abc"}, "lines": lines}))
-    return str(file)
-
-
-def test_check_detects_an_idle_cpu_regression(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Ratios to peers are checked, except for the startup time."""
-    base = ["check", "--baseline", str(tmp_path / "clusters.json"), "--comparison"]
-    assert main([*base, _write_comparison(tmp_path / "run.json", 1.0, "serf", "kinship"), "--write"]) == 0
-    assert main([*base, _write_comparison(tmp_path / "run.json", 1.2, "serf", "kinship")]) == 0
-    capsys.readouterr()
-    assert main([*base, _write_comparison(tmp_path / "run.json", 1.3, "serf")]) == 1
-    out = capsys.readouterr().out
-    assert "1 of 6 are at least 25% larger: idle CPU per node, 20 nodes, beside serf." in out
-    assert "start" not in out
-    assert main([*base, _write_comparison(tmp_path / "run.json", 1.3, "serf"), "--json"]) == 1
-    report = json.loads(capsys.readouterr().out)
-    assert (report["unit"], report["machine"]["commit"]) == ("clusters", "abc")
-
-
-def test_a_first_comparison_is_shown_and_can_become_the_baseline(tmp_path, capsys, monkeypatch) -> None:
-    monkeypatch.setitem(FILES, Unit.CLUSTERS, tmp_path / "clusters.json")
-    first = ["check", "--comparison", _write_comparison(tmp_path / "first.json", 1.0, "serf")]
-    assert main(first) == 0
-    out = capsys.readouterr().out
-    assert "idle CPU per node, 20 nodes, beside serf" in out
-    assert "Nothing was compared" in out
-    assert main([*first, "--write"]) == 0
-    assert main(["check", "--comparison", _write_comparison(tmp_path / "later.json", 1.3, "serf")]) == 1
-
-
-def _write_growth(file: Path, cpu: float, *, sizes: tuple[int, ...] = (5, 200)) -> str:
-    """Write `scale` output with an idle CPU usage of 1 ms/s at the smallest size, and the given usage at the others."""
-    growth = Growth()
-    for nodes in sizes:
-        growth.add(Point(BY_KEY["cpu"], "real", nodes, figure("cpu", "ms/s", [1.0 if nodes == sizes[0] else cpu])))
-    growth.add(Point(BY_KEY["change"], "real", sizes[-1], figure("change", "s", [9.0])))
-    file.write_text(json.dumps({"machine": {"python": "CPython 3.11.7"}, "curves": growth.as_json()}))
-    return str(file)
-
-
-def test_check_detects_a_regression_in_large_clusters(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Cost is checked relative to small clusters. Propagation time is too noisy to check."""
-    base = ["check", "--baseline", str(tmp_path / "growth.json"), "--comparison"]
-    assert main([*base, _write_growth(tmp_path / "run.json", 1.5), "--write"]) == 0
-    assert main([*base, _write_growth(tmp_path / "run.json", 1.8)]) == 0
-    capsys.readouterr()
-    assert main([*base, _write_growth(tmp_path / "run.json", 2.0)]) == 1
-    assert "1 of 1 are at least 25% larger: CPU of an idle node, HTTP off, 200 real." in capsys.readouterr().out
-    assert main([*base, _write_growth(tmp_path / "run.json", 2.0, sizes=(5,))]) == 2
-    assert "must include two cluster sizes or a crash measurement" in capsys.readouterr().err
-
-
-@pytest.mark.parametrize("content", [None, "", "{}", "[]", '{"machine": {}, "lines": [3]}', "alone", "kernels"])
-def test_check_rejects_an_unusable_comparison_file(
-    tmp_path: Path, content: str | None, capsys: pytest.CaptureFixture[str]
-) -> None:
-    file = tmp_path / "run.json"
-    baseline = tmp_path / "clusters.json"
-    if content == "alone":
-        _write_comparison(file, 1.0)
-    elif content == "kernels":
-        _write_comparison(file, 1.0, "serf")
-        write_baseline(baseline, Baseline({}, {Unit.CPU: {"a": 1.0}}))
-    elif content is not None:
-        file.write_text(content)
-    assert main(["check", "--comparison", str(file), "--baseline", str(baseline)]) == 2
-    out, err = capsys.readouterr()
-    assert out == ""
-    assert len(err.splitlines()) == 1
 
 
 def test_check_by_a_unit_that_the_baseline_lacks_exits_2(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
