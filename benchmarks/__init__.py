@@ -22,7 +22,7 @@ Each subcommand has the package or module of its name:
     restart/            the lookups that fail while agents restart
     startup             the cost of starting and of serving HTTP, beside the previous release
     device              the memory, traffic and disk writes of an idle dial-only member
-    status, journal     the time to check a whole cluster, and to search a full journal
+    journal             the time to search a full journal
     simulator/          the speed of `shoal.testing.simulate`, and its times beside real agents
     micro/              individual components
     check/              regressions against baseline.json

@@ -21,7 +21,6 @@ COMMANDS = {
     "dns": ("shoal.benchmarks.dns.command:command", "Compare the cost of DNS queries with Consul's."),
     "device": ("shoal.benchmarks.device:command", "Measure the memory, traffic and disk writes of an idle device."),
     "journal": ("shoal.benchmarks.journal:command", "Measure searches of a full journal."),
-    "status": ("shoal.benchmarks.status:command", "Measure how long `shoal status` takes in a real cluster."),
     "startup": ("shoal.benchmarks.startup:command", "Compare startup and HTTP costs with the previous release."),
     "simulator": ("shoal.benchmarks.simulator.command:command", "Measure the speed and accuracy of simulations."),
     "stalls": ("shoal.benchmarks.stalls.command:command", "Search for requests that stall the event loop."),

@@ -209,12 +209,11 @@ PARTS = {
     },
     "failover": Part("discovery --only failover", "", _read_figures, is_optional=True),
     "dns": Part("dns", "", _read_figures, is_optional=True),
-    "status": Part("status", "--members 100", _read_figures),
     "journal": Part("journal", "", _read_figures),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
 UNPUBLISHED = (
-    "rack160", "propagation5", "hogs", "watch", "routes", "load", "status", "journal", "micro", "scale", "startup",
+    "rack160", "propagation5", "hogs", "watch", "routes", "load", "journal", "micro", "scale", "startup",
     "scrape", "failover",
 )  # fmt: skip
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""

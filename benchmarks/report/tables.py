@@ -272,13 +272,6 @@ def _failover(part: PartResult) -> Table:
     return table
 
 
-def _status(part: PartResult) -> Table:
-    table = Table(part, ["", "Shoal"])
-    for label in part.readings:
-        table.rows.append([label, table.cell(label, label, "s", with_range=True)])
-    return table
-
-
 def _journal(part: PartResult) -> Table:
     table = Table(part, ["", "Shoal"])
     for label, unit in (dict.fromkeys(journal.SEARCHES, "ms") | {journal.FILE_SIZE: "MiB"}).items():
@@ -321,7 +314,6 @@ def build_tables(results: Results) -> dict[str, Table]:
         **dict.fromkeys(PROPAGATION_PARTS.values(), partial(_discovery, rows=discovery.PROPAGATION_ROWS)),
         "failover": _failover,
         "dns": _dns,
-        "status": _status,
         "journal": _journal,
         "micro": _micro,
     }
