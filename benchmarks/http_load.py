@@ -37,7 +37,7 @@ class Load:
 class LoadRoute(Protocol):
     """A load generator."""
 
-    def __call__(self, port: int, path: str, connection_count: int, duration_s: float, token: str = "") -> Load: ...
+    def __call__(self, port: int, path: str, connection_count: int, duration_s: float) -> Load: ...
 
 
 def best_client() -> tuple[str, LoadRoute]:
@@ -45,15 +45,14 @@ def best_client() -> tuple[str, LoadRoute]:
     return ("wrk", load_with_wrk) if shutil.which("wrk") else ("client", load_with_client)
 
 
-def load_with_wrk(port: int, path: str, connection_count: int, duration_s: float, token: str = "") -> Load:
-    """Load a route for a whole number of seconds, at least one. `token` is sent as a bearer token.
+def load_with_wrk(port: int, path: str, connection_count: int, duration_s: float) -> Load:
+    """Load a route for a whole number of seconds, at least one.
 
     Raises:
         RuntimeError: an answer was not 200, or wrk's report cannot be read.
     """
     whole_s = max(1, round(duration_s))  # wrk takes no fractions
     command = ["wrk", "-t", "1", "-c", str(connection_count), "-d", f"{whole_s}s", "--latency", "--timeout", TIMEOUT]
-    command += ["-H", f"Authorization: Bearer {token}"] if token else []
     command.append(f"http://127.0.0.1:{port}{path}")
     done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=whole_s + 30)
     return parse_wrk(done.stdout)
@@ -79,18 +78,17 @@ def _seconds(text: str) -> float:
     return float(number) * _UNITS[unit]
 
 
-def load_with_client(port: int, path: str, connection_count: int, duration_s: float, token: str = "") -> Load:
+def load_with_client(port: int, path: str, connection_count: int, duration_s: float) -> Load:
     """Do the same without wrk: slower than wrk, and lighter than the server.
 
     Raises:
         RuntimeError: an answer was not 200, or there were fewer than two.
     """
-    return trio.run(partial(_load, port, path, connection_count, duration_s, token))
+    return trio.run(partial(_load, port, path, connection_count, duration_s))
 
 
-async def _load(port: int, path: str, connection_count: int, duration_s: float, token: str) -> Load:
-    authorization = f"Authorization: Bearer {token}\r\n" if token else ""
-    request = f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{authorization}\r\n".encode()
+async def _load(port: int, path: str, connection_count: int, duration_s: float) -> Load:
+    request = f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n".encode()
     latencies: list[float] = []
     began = time.monotonic()
     with trio.move_on_after(duration_s):

@@ -21,13 +21,13 @@ class RecordingLateness(Distribution):
         self.samples.append(max(0.0, late_s))
 
 
-def lateness_figures(samples: Sequence[float], where: str = "") -> Iterator[Figure]:
+def lateness_figures(samples: Sequence[float]) -> Iterator[Figure]:
     """Return the median, p99 and maximum of samples in seconds. Fewer than two samples give no figures."""
     if len(samples) < 2:
         return
     late_ms = sorted(1e3 * late for late in samples)
     cuts = quantiles(late_ms, n=100, method="inclusive")
     note = f"of {len(late_ms)} timers"
-    yield figure(f"timer lateness{where}, median", "ms", [cuts[49]], note=note)
-    yield figure(f"timer lateness{where}, 99th percentile", "ms", [cuts[98]], note=note)
-    yield figure(f"timer lateness{where}, largest", "ms", [late_ms[-1]], note=note)
+    yield figure("timer lateness, median", "ms", [cuts[49]], note=note)
+    yield figure("timer lateness, 99th percentile", "ms", [cuts[98]], note=note)
+    yield figure("timer lateness, largest", "ms", [late_ms[-1]], note=note)

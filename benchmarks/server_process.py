@@ -4,7 +4,6 @@ import select
 import sys
 
 from shoal.benchmarks.process import Process
-from shoal.client.http import Client
 
 START_MAX_S = 60.0
 """Its imports take a second of CPU time, and alongside other tests it may get only 5% of a core."""
@@ -27,7 +26,3 @@ class ServerProcess(Process):
             self.close()
             raise TimeoutError(f"{module} did not listen within {START_MAX_S:g} s")
         self.ports = {name: int(port) for name, port in (word.split("=") for word in ports)}
-
-    def client(self, name: str) -> Client:
-        """Return a client for the named port."""
-        return Client(f"http://127.0.0.1:{self.ports[name]}")

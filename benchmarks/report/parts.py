@@ -58,8 +58,6 @@ class Part:
         """Return what is saved of the benchmark's output."""
         versions = output.get("versions", {}).items()  # what follows a tilde is Debian's revision
         tools = {TOOLS[name]: version.partition("~")[0] for name, version in versions if name in TOOLS}
-        if "client" in output:
-            tools["wrk" if output["client"] == "wrk" else "the built-in HTTP client"] = ""
         command = f"python -m benchmarks {' '.join(self._words(is_tiny=is_tiny))}"
         return PartResult(command, f"{machine.hardware}, {machine.python}", machine.commit, tools, self.read(output))
 
@@ -132,19 +130,6 @@ def _read_scale(output: Output) -> Readings:
     return readings
 
 
-def _read_routes(output: Output) -> Readings:
-    return {
-        f"{route['route']}, {route['connections']}: {side} {key}": Reading(_rounded(route[side][key]))
-        for route in output["routes"]
-        for side, key in (("node", "requests_per_s"), ("node", "p99_ms"), ("bare", "requests_per_s"))
-    }
-
-
-def _read_alarms(output: Output) -> Readings:
-    loads = zip(("none", "one", "all", "readers"), output["alarm"], strict=True)
-    return {f"{load}: {figure['name']}": _reading(figure) for load, alarm in loads for figure in alarm["figures"]}
-
-
 def _read_figures(output: Output) -> Readings:
     return {figure["name"]: _reading(figure) for figure in output["figures"]}
 
@@ -198,8 +183,6 @@ PARTS = {
     "production": Part("startup --only production", "--rounds 5", _read_figures, is_optional=True),
     "messaging": Part("compare --only events", "", _read_comparison, peers="serf", is_optional=True),
     "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
-    "routes": Part("http --only routes", "--rounds 1 --connections 16 --connections 256", _read_routes),
-    "load": Part("http --only alarm", "--alarm-s 10", _read_alarms),
     "discovery": Part("discovery --only changes --only load", "", _read_figures, is_optional=True),
     "scrape": Part("discovery --only scrape", "", _read_figures, is_optional=True),
     "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
@@ -213,7 +196,7 @@ PARTS = {
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
 UNPUBLISHED = (
-    "rack160", "propagation5", "hogs", "watch", "routes", "load", "journal", "micro", "scale", "startup",
+    "rack160", "propagation5", "hogs", "watch", "journal", "micro", "scale", "startup",
     "scrape", "failover",
 )  # fmt: skip
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""

@@ -88,13 +88,6 @@ SCALE = (
     ("last", "Crash, until every node has declared it failed", "s"),
     ("last-no-grace", "Crash, until every node has declared it failed, with `--restart-grace 0`", "s"),
 )
-LOAD = (
-    ("requests meanwhile, each node", "Requests served per loaded node", "/s"),
-    ("timer lateness, 99th percentile", "Timer lateness, p99", "ms"),
-    ("probes that failed, all nodes", "Failed probes", ""),
-    ("members held for suspect", "Members suspected", ""),
-    ("members held for failed", "Members declared failed", ""),
-)
 MICRO = (  # the keys are patterns, because the names of these figures contain their sizes
     ("receive: a ping, answered by a sealed ack", "Receive a ping and send the ack", "µs"),
     ("receive: six known records", "Receive gossip with six known records", "µs"),
@@ -103,7 +96,6 @@ MICRO = (  # the keys are patterns, because the names of these figures contain t
     (r"sync: (\S+) members, (\d+) differences: bytes", r"Sync \1 members, \2 differences", "B"),
     ("merge: memory of a member, .*", "Memory per known member", "B"),
 )
-LOADS = {"none": "No load", "one": "One node loaded", "all": "All nodes loaded", "readers": "Event streams"}
 TARGETS = {
     "shoal: kill_suspect": 0.05,
     "shoal: false_failed": 0.0,
@@ -223,17 +215,6 @@ def _by_group(part: PartResult, columns: dict[str, str], rows: Rows) -> Table:
     return table
 
 
-def _routes(part: PartResult) -> Table:
-    table = Table(part, ["Route", "Connections", "Requests", "p99 latency", "Requests, bare Hypercorn"])
-    columns = (("node requests_per_s", "/s"), ("node p99_ms", "ms"), ("bare requests_per_s", "/s"))
-    for group in part.groups():
-        route, _, connections = group.rpartition(", ")
-        if connections != "1":  # a single connection measures the client's round trip rather than the server
-            cells = [table.cell(f"{group}: {key}", route, unit) for key, unit in columns]
-            table.rows.append([re.sub(r"^[^,]+", r"`\g<0>`", route), connections, *cells])
-    return table
-
-
 def _dns(part: PartResult) -> Table:
     table = Table(part, ["", "Shoal", "Consul"])
     rows = [
@@ -306,8 +287,6 @@ def build_tables(results: Results) -> dict[str, Table]:
         "production": _startup,
         "messaging": partial(_comparison, rows=MESSAGING),
         "scale": lambda part: _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE),
-        "routes": _routes,
-        "load": lambda part: _by_group(part, {key: LOADS[key] for key in part.groups()}, LOAD),
         "discovery": partial(_discovery, rows=(*discovery.CHANGE_ROWS, *discovery.LOAD_ROWS)),
         "scrape": partial(_discovery, rows=discovery.SCRAPE_ROWS),
         "limit": partial(_discovery, rows=discovery.LIMIT_ROWS),

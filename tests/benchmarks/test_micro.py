@@ -7,9 +7,10 @@ import trio
 
 from shoal.benchmarks.command import main
 from shoal.benchmarks.figure import Figure, figure, format_figures
+from shoal.benchmarks.http_load import load_with_client
 from shoal.benchmarks.micro.material import make_authors, make_keyring
 from shoal.benchmarks.micro.subject import SUBJECTS
-from shoal.benchmarks.micro.subjects import receive
+from shoal.benchmarks.micro.subjects import listing, receive
 from shoal.benchmarks.micro.subjects.merge import measure_memory
 from shoal.simulations.machine import this_machine
 from tests.support.effort import long_cases, long_except
@@ -86,6 +87,12 @@ def test_member_takes_little_memory() -> None:
 @pytest.mark.parametrize("name", long_except(WITH_PROCESSES, "up"))
 def test_multiprocess_subjects_return_nonnegative_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:
     _check(_run(capsys, name))
+
+
+@pytest.mark.end_to_end
+def test_http_runs_without_wrk(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(listing, "best_client", lambda: ("client", load_with_client))
+    _check(_run(capsys, "http"))
 
 
 def test_micro_every_subject_is_tested() -> None:

@@ -1,13 +1,12 @@
-"""The server of `route`: a node with a given number of members, and a bare app that sends the same bytes.
+"""The server of `listing`: a node with a given number of members, and a bare app that sends the same bytes.
 
-    python -m benchmarks.http.server DATA_DIR MEMBER_COUNT PATH...
+    python -m benchmarks.micro.subjects.listing_server DATA_DIR MEMBER_COUNT PATH
 
 It prints `ports node=PORT bare=PORT`, and serves until it is killed. The bare one is an ASGI callable on hypercorn as
 it comes: no framework, no guard, no token, and no connection of ours.
 """
 
 import sys
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -34,8 +33,8 @@ MANY = 1_000_000
 """Requests over one connection, as many as our own server allows: wrk counts a closed one as an error."""
 
 
-def bare_asgi(answer: Callable[[str], bytes]) -> ASGIFramework:
-    """Make an app that answers every path with the bytes given for it."""
+def bare_asgi(body: bytes) -> ASGIFramework:
+    """Make an app that responds to every request with `body`."""
 
     async def app(scope: Any, receive: Any, send: Any) -> None:
         if scope["type"] == "lifespan":
@@ -43,7 +42,6 @@ def bare_asgi(answer: Callable[[str], bytes]) -> ASGIFramework:
             await send({"type": "lifespan.startup.complete"})
             await receive()  # the shutdown event, which never comes
             return
-        body = answer(scope["path"])
         headers = [(b"content-type", JSON_TYPE.encode()), (b"content-length", str(len(body)).encode())]
         await send({"type": "http.response.start", "status": 200, "headers": headers})
         await send({"type": "http.response.body", "body": body})
@@ -72,20 +70,20 @@ def fill(node: Node, count: int) -> None:
     node.engine.next_deadline = lambda: None
 
 
-async def main(data_dir: str, member_count: int, paths: list[str]) -> None:
+async def main(data_dir: str, member_count: int, path: str) -> None:
     """Serve both."""
     config = Config.lan(name="n1", bind="127.0.0.1:0", http="off", data_dir=Path(data_dir), log_level="error")
     async with open_node(config) as node, trio.open_nursery() as nursery:
         fill(node, member_count)
         app = build_http_app(Facade(node))
-        client = app.test_client()
-        bodies = {path: await (await client.get(path)).get_data(as_text=False) for path in paths}
+        response = await app.test_client().get(path)
+        body = await response.get_data(as_text=False)
         address = await nursery.start(partial(serve, cast(App, app), ListenConfig(ANY_PORT)))
-        bare_port = await nursery.start(serve_bare, bare_asgi(lambda path: bodies[path]))
+        bare_port = await nursery.start(serve_bare, bare_asgi(body))
         print(f"ports node={address.port} bare={bare_port}", flush=True)
         await trio.sleep_forever()
 
 
 if __name__ == "__main__":
     parent_death.die_with_parent()
-    trio.run(main, sys.argv[1], int(sys.argv[2]), sys.argv[3:])
+    trio.run(main, sys.argv[1], int(sys.argv[2]), sys.argv[3])
