@@ -15,7 +15,7 @@ Each subcommand has the package or module of its name:
     compare/            Shoal, Serf and kinship in the same run
     discovery/          changes to the catalog and loading it, beside Consul
     dns/                CPU time per DNS query beside Consul, and failure detection during a flood
-    scale/              cost and detection time by cluster size; also `largest`, with 10,000 simulated members
+    largest/            catalog changes and a dead host among 10,000 simulated members
     flood/              an agent's memory under hostile clients
     stalls/             a seeded search for single requests that stall the event loop
     restart/            the lookups that fail while agents restart

@@ -6,7 +6,6 @@ from typing import Any
 import click
 
 DAY_S = 86_400.0
-NONE = "none"
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the results as JSON.")
 tiny_option = click.option(
@@ -19,31 +18,25 @@ class Seconds(click.ParamType[float]):
 
     name = "seconds"
 
-    def __init__(self, most: float = DAY_S) -> None:
-        self._most = most
-
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
         try:
             seconds = float(value)
         except ValueError:
             seconds = nan
-        if not 0 < seconds <= self._most:
-            self.fail(f"{value!r} is not a number of seconds above 0 and at most {self._most:,.0f}", param, ctx)
+        if not 0 < seconds <= DAY_S:
+            self.fail(f"{value!r} is not a number of seconds above 0 and at most {DAY_S:,.0f}", param, ctx)
         return seconds
 
 
 class NodeCounts(click.ParamType[tuple[int, ...]]):
-    """Cluster sizes such as 5,20, sorted and deduplicated. Also accepts `none` if `may_be_none` is set."""
+    """Cluster sizes such as 5,20, sorted and deduplicated."""
 
     name = "counts"
 
-    def __init__(self, least: int, most: int, *, may_be_none: bool = False) -> None:
+    def __init__(self, least: int, most: int) -> None:
         self._least, self._most = least, most
-        self._may_be_none = may_be_none
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> tuple[int, ...]:
-        if value == NONE and self._may_be_none:
-            return ()
         parts = value.split(",")
         if not all(part.isdecimal() and part.isascii() for part in parts):
             self.fail(f"{value!r} is not a list of numbers such as 5,20", param, ctx)

@@ -12,8 +12,7 @@ INTERRUPTED = 130
 COMMANDS = {
     "report": ("shoal.benchmarks.report.command:command", "Measure the published figures and regenerate their pages."),
     "compare": ("shoal.benchmarks.compare.command:command", "Compare Shoal with Serf and kinship in real clusters."),
-    "largest": ("shoal.benchmarks.scale.largest_command:command", "Simulate a cluster of 10,000 members."),
-    "scale": ("shoal.benchmarks.scale.command:command", "Measure how cost and detection time grow with cluster size."),
+    "largest": ("shoal.benchmarks.largest.command:command", "Simulate a cluster of 10,000 members."),
     "flood": ("shoal.benchmarks.flood.command:command", "Measure the memory of an agent under hostile clients."),
     "discovery": ("shoal.benchmarks.discovery.command:command", "Measure changes to the catalog, and loading it."),
     "restart": ("shoal.benchmarks.restart.command:command", "Count the lookups that fail while agents restart."),

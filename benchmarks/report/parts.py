@@ -118,18 +118,6 @@ def _read_comparison(output: Output) -> Readings:
     }
 
 
-def _read_scale(output: Output) -> Readings:
-    readings = {
-        f"{point['nodes']:,} {point['source']}: {key}": _reading(point)
-        for key, curve in output["curves"].items()
-        for point in curve["points"]
-    }
-    for size in {key.partition(": ")[0] for key in readings}:
-        if f"{size}: last" not in readings:
-            raise PartFailed(f"the cluster of {size} nodes did not get as far as detecting a crash")
-    return readings
-
-
 def _read_figures(output: Output) -> Readings:
     return {figure["name"]: _reading(figure) for figure in output["figures"]}
 
@@ -182,7 +170,6 @@ PARTS = {
     "startup": Part("startup", "", _read_figures, is_optional=True),
     "production": Part("startup --only production", "--rounds 5", _read_figures, is_optional=True),
     "messaging": Part("compare --only events", "", _read_comparison, peers="serf", is_optional=True),
-    "scale": Part("scale", "--nodes 200 --simulated 1000", _read_scale),
     "discovery": Part("discovery --only changes --only load", "", _read_figures, is_optional=True),
     "scrape": Part("discovery --only scrape", "", _read_figures, is_optional=True),
     "limit": Part("discovery --only limit", "", _read_figures, is_optional=True),
@@ -195,10 +182,7 @@ PARTS = {
     "journal": Part("journal", "", _read_figures),
     "micro": Part("micro --only receive --only handshake --only sync --only merge", "", _read_micro),
 }
-UNPUBLISHED = (
-    "rack160", "propagation5", "hogs", "watch", "journal", "micro", "scale", "startup",
-    "scrape", "failover",
-)  # fmt: skip
+UNPUBLISHED = ("rack160", "propagation5", "hogs", "watch", "journal", "micro", "startup", "scrape", "failover")
 """Parts for developers. They run only when named, and their tables are printed instead of saved."""
 PUBLISHED = tuple(name for name in PARTS if name not in UNPUBLISHED)
 """The parts that the pages show, which run by default."""

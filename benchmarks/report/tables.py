@@ -79,15 +79,6 @@ MESSAGING = (
     ("steady_delivered", "200 events a second, delivered", "%"),
     ("steady_p99", "200 events a second, until the last member has one (p99)", "s"),
 )
-SCALE = (
-    ("cpu", "Idle CPU per node", "ms/s"),
-    ("pss", "Memory per node (PSS), HTTP off", "MiB"),
-    ("bytes", "Bytes sent per idle node", "B/s"),
-    ("change", "Tag change, until every node has seen it", "s"),
-    ("first", "Crash, until the first node declares it failed", "s"),
-    ("last", "Crash, until every node has declared it failed", "s"),
-    ("last-no-grace", "Crash, until every node has declared it failed, with `--restart-grace 0`", "s"),
-)
 MICRO = (  # the keys are patterns, because the names of these figures contain their sizes
     ("receive: a ping, answered by a sealed ack", "Receive a ping and send the ack", "µs"),
     ("receive: six known records", "Receive gossip with six known records", "µs"),
@@ -100,9 +91,6 @@ TARGETS = {
     "shoal: kill_suspect": 0.05,
     "shoal: false_failed": 0.0,
     "shoal: hog_failed": 0.0,
-    "200 real: bytes": 300.0,
-    "1,000 simulated: last": 5.0,
-    "1,000 simulated: last-no-grace": 2.0,
 }
 """Upper bounds for readings whose benchmark has no absolute target of its own."""
 COMPARED = {row.our_key: row for row in ROWS if row.stage != "plain"}
@@ -286,7 +274,6 @@ def build_tables(results: Results) -> dict[str, Table]:
         "startup": _startup,
         "production": _startup,
         "messaging": partial(_comparison, rows=MESSAGING),
-        "scale": lambda part: _by_group(part, {size: f"{size} nodes" for size in part.groups()}, SCALE),
         "discovery": partial(_discovery, rows=(*discovery.CHANGE_ROWS, *discovery.LOAD_ROWS)),
         "scrape": partial(_discovery, rows=discovery.SCRAPE_ROWS),
         "limit": partial(_discovery, rows=discovery.LIMIT_ROWS),

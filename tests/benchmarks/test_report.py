@@ -79,7 +79,6 @@ def test_absolute_target_of_the_events_stage_applies_to_shoal_only(key, value, i
         ("rack160", {"shoal: rack_last": 17}, {"serf: rack_last": 16}, True),
         ("hogs", {"shoal: hog_failed": 0}, {}, False),
         ("hogs", {"shoal: hog_failed": 1}, {}, True),
-        ("scale", {"1,000 simulated: last-no-grace": 2.1}, {}, True),
         ("startup", {"shoal: agent": 0.4}, {}, False),
     ],
 )
@@ -137,17 +136,17 @@ def test_skipped_comparison_is_not_saved(checkout, monkeypatch):
 @pytest.mark.slow
 def test_failed_part_keeps_its_results_while_the_others_are_saved(checkout, monkeypatch, capsys):
     def run(words):
-        if "scale" in words:  # it ended before the crash was detected
-            point = {"nodes": 200, "source": "real", "median": 1, "low": 1, "high": 1, "at_most": None}
-            return {"curves": {"cpu": {"points": [point]}}}
+        if "idle" in words:  # it ended before its second turn
+            return {"turns": [{}], "planned_turns": 2, "lines": [], "notes": ["a node exited"]}
         figure = {"median": 77.7, "low": 70, "high": 80, "at_most": 45}
         return {"figures": [figure | {"name": f"{name}: A 3"} for name in ("shoal", "consul")]}
 
     monkeypatch.setattr(parts, "_run", run)
+    monkeypatch.setattr(command, "_check_peers", lambda _: None)
     before = read_results(checkout)
-    assert main(["report", "--only", "scale", "--only", "dns"]) == 1
+    assert main(["report", "--only", "idle", "--only", "dns"]) == 1
     printed = capsys.readouterr()
-    assert "--only scale" in printed.err
+    assert "--only idle" in printed.err
     assert "Missed in dns: CPU per A query" in printed.out
     assert printed.out.count("Missed in ") == printed.out.count("Missed in dns")
     after = read_results(checkout)

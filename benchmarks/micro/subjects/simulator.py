@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from shoal.benchmarks.figure import Figure
+from shoal.benchmarks.largest.cluster import LONGEST_S, TYPICAL_S
 from shoal.benchmarks.micro.kernel import SEED, Calls, Kernel, again, time_kernel
 from shoal.benchmarks.micro.scale import Scale
-from shoal.benchmarks.scale.simulated import LONGEST_S, TYPICAL_S
 from shoal.simulations.world import Latency, World
 from shoal.simulations.world.lazy_probes import LazyProbes
 from shoal.simulations.world.object_transport import ObjectTransport

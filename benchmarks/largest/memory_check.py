@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-PROCESS_MIB = 30.0
-"""A node without HTTP. Some pages are shared between nodes, but the estimate cannot rely on that."""
 SIMULATOR_MIB = 30.0
 SIMULATED_NODE_MIB = 0.13
 """The engine, rings, timers and broadcast state. Everything else is in the shared view."""
@@ -13,21 +11,12 @@ _MEMINFO = Path("/proc/meminfo")
 _GROUP = Path("/sys/fs/cgroup")
 
 
-def real_need_mib(nodes: int) -> float:
-    """Estimate the memory needed by a cluster of real processes."""
-    return nodes * PROCESS_MIB
-
-
-def simulated_need_mib(nodes: int) -> float:
-    """Estimate the memory needed by a simulated cluster."""
-    return SIMULATOR_MIB + nodes * SIMULATED_NODE_MIB
-
-
-def explain_refusal(what: str, need_mib: float, free_mib: float | None) -> str:
+def explain_refusal(members: int, free_mib: float | None) -> str:
     """Return why a cluster does not fit, or an empty string if it fits or the available memory is unknown."""
+    need_mib = SIMULATOR_MIB + members * SIMULATED_NODE_MIB
     if free_mib is None or need_mib <= free_mib * (1.0 - RESERVE_SHARE):
         return ""
-    return f"skipped: {what} need about {need_mib:,.0f} MiB, but {free_mib:,.0f} MiB are free and 10% is reserved"
+    return f"skipped: they need about {need_mib:,.0f} MiB, but {free_mib:,.0f} MiB are free and 10% is reserved"
 
 
 def free_memory_mib() -> float | None:

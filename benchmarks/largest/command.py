@@ -7,19 +7,22 @@ import click
 
 from shoal.benchmarks.arguments import json_option
 from shoal.benchmarks.figure import format_columns
+from shoal.benchmarks.largest.memory_check import explain_refusal, free_memory_mib
+from shoal.benchmarks.largest.run import LargestRun, Load, Outcome
 from shoal.benchmarks.progress import Progress
-from shoal.benchmarks.scale.command import FAILED, LEAST, SIMULATED_MOST
-from shoal.benchmarks.scale.largest import LargestRun, Load, Outcome
-from shoal.benchmarks.scale.memory_check import explain_refusal, free_memory_mib, simulated_need_mib
 from shoal.simulations.machine import this_machine
 
 MEMBERS = 10_000
+MEMBERS_MIN = 3
+MEMBERS_MAX = 16_384
+"""The engine's member limit."""
+FAILED = 1
 LOAD_HEADINGS = ("sent per member", "virtual s", "mean B/s", "busiest B/s", "peak B in 1 s", "peak packets in 1 s")
 
 
 @click.command("largest")
 @click.option(
-    "--members", type=click.IntRange(LEAST, SIMULATED_MOST), default=MEMBERS, show_default=True, help="Cluster size."
+    "--members", type=click.IntRange(MEMBERS_MIN, MEMBERS_MAX), default=MEMBERS, show_default=True, help="Cluster size."
 )
 @json_option
 def command(members: int, as_json: bool) -> int:
@@ -28,7 +31,7 @@ def command(members: int, as_json: bool) -> int:
     Exits with 1 if the cluster does not fit in memory, or if a change or a verdict does not reach every member.
     """
     progress = Progress(f"{members:,} simulated members")
-    if refusal := explain_refusal("they", simulated_need_mib(members), free_memory_mib()):
+    if refusal := explain_refusal(members, free_memory_mib()):
         progress.report(refusal)
         return FAILED
     machine = this_machine()

@@ -11,10 +11,9 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from shoal.benchmarks.largest.cluster import Notices, SimulatedCluster
+from shoal.benchmarks.largest.traffic import WireCounter
 from shoal.benchmarks.progress import Progress
-from shoal.benchmarks.scale.formula import last_verdict_s
-from shoal.benchmarks.scale.quantities import SETTINGS
-from shoal.benchmarks.scale.simulated import PATIENCE, PATIENCE_S, QUIET_S, Notices, SimulatedCluster, WireCounter
 from shoal.protocol.swim.effects import ChangeKind
 from shoal.simulations.world import Node, Step
 
@@ -27,6 +26,10 @@ FACT_SIZE = 250
 POLL_S = 0.005
 """The resolution of the propagation times."""
 CHANGE_PERIOD_S = 1.0
+QUIET_S = 5.0
+"""The time after the last verdict, in which the remaining broadcasts finish."""
+WAIT_MAX_S = 60.0
+"""Virtual seconds for a change or a verdict to reach every member. A verdict takes about a tenth of that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +116,6 @@ class LargestRun:
         self._world.watch(self._notices)
         self._loads: dict[str, Load] = {}
         self._phase_began_at = self._world.now
-        self._longest_s = PATIENCE * last_verdict_s(members, SETTINGS) + PATIENCE_S
 
     def measure(self) -> Outcome:
         """Run every phase. The CPU time and the memory are those of the whole process.
@@ -162,16 +164,16 @@ class LargestRun:
         since = self._world.now
         notices.begin(victim)
         self._world.crash(victim, host=True)
-        verdicts = self._cluster.wait_noticed(notices, ChangeKind.FAILED, observers, self._longest_s)
+        verdicts = self._cluster.wait_noticed(notices, ChangeKind.FAILED, observers, WAIT_MAX_S)
         if len(verdicts) < observers:
             raise RuntimeError(f"only {len(verdicts):,} of {observers:,} members declared the dead host failed")
         self._cluster.run(QUIET_S, "falling quiet")
         return [at - since for at in notices.times(ChangeKind.SUSPECT)], [at - since for at in verdicts]
 
     def _wait(self, is_done: Callable[[], bool], what: str) -> float:
-        took_s = self._world.run_until(is_done, self._longest_s, POLL_S)
+        took_s = self._world.run_until(is_done, WAIT_MAX_S, POLL_S)
         if took_s is None:
-            raise RuntimeError(f"{what} did not reach every member within {self._longest_s:.0f} s")
+            raise RuntimeError(f"{what} did not reach every member within {WAIT_MAX_S:.0f} s")
         return took_s
 
     def _end_phase(self, name: str) -> None:
