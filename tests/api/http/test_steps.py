@@ -22,7 +22,7 @@ from shoal.api.app import build_consul_app, build_http_app
 from shoal.api.facade import Facade, service_health
 from shoal.api.http.encoding import JsonList, JsonObject, encode_json, write_json
 from shoal.api.native import service
-from shoal.benchmarks.http.server import fill
+from shoal.benchmarks.micro.subjects.listing_server import fill
 from shoal.node.runtime import scheduler
 from shoal.node.runtime.scheduler import Steps, sort
 from shoal.protocol.catalog.check import Check, CheckStatus, check_key
