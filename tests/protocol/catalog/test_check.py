@@ -8,11 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from shoal.protocol.catalog.check import Check, CheckKind, CheckStatus, clip_output
+from shoal.protocol.catalog.external_definition import ExternalDefinition
 from shoal.protocol.error import InvalidRequest, MalformedMessage
 from shoal.protocol.wire.field import pack, unpack
 from tests.protocol.catalog.sample import checks
 
 CHECK = Check("c", "n", CheckStatus.WARNING, "notes", "out", "web", CheckKind.TTL)
+KIND, DEFINITION = 5, 6
+"""The indexes of these fields in a check's value."""
 
 
 @pytest.mark.slow
@@ -66,26 +69,29 @@ def test_clip_output_replaces_surrogates() -> None:
     assert clip_output("a\ud800b") == "a?b"
 
 
-@given(st.binary(max_size=200))
-def test_check_from_arbitrary_bytes_is_decoded_or_malformed(data: bytes) -> None:
-    try:
-        Check.decode("a", data)
-    except MalformedMessage:
-        pass
+@given(
+    st.sampled_from([CHECK, Check("c", "n"), replace(CHECK, external=ExternalDefinition("tcp", '{"TCP":"db:5432"}'))]),
+    st.one_of(st.none(), st.integers(0, 9), st.text(), st.binary(), st.booleans()),
+)
+def test_check_with_a_mutated_field_is_decoded_or_malformed(check: Check, value: Any) -> None:
+    """A field of another type or size is malformed; an unknown kind or an invalid definition is shown as none.
 
-
-@pytest.mark.slow
-@given(checks, st.integers(0, 5), st.one_of(st.none(), st.integers(0, 9), st.text(), st.binary(), st.booleans()))
-def test_check_with_a_mutated_field_is_decoded_or_malformed(check: Check, index: int, value: Any) -> None:
-    """A field of another type or size is malformed; the kind of a later version is shown as none."""
-    fields = list(unpack(check.encode()))
-    fields[index] = value
-    data = pack(fields)
-    try:
-        read = Check.decode("a", data)
-    except MalformedMessage:
-        return
-    assert read.encode() == data or (index == 5 and read == replace(check, id="a", kind=CheckKind.NONE))
+    Generating a value costs far more than decoding a check, so each value is tried in every field.
+    """
+    valid = unpack(check.encode())
+    for index in range(len(valid)):
+        fields = list(valid)
+        fields[index] = value
+        data = pack(fields)
+        try:
+            read = Check.decode(check.id, data)
+        except MalformedMessage:
+            assert index != DEFINITION
+            continue
+        if index == DEFINITION:
+            assert read == replace(check, external=None)
+        else:
+            assert read.encode() == data or (index == KIND and read == replace(check, kind=CheckKind.NONE))
 
 
 @pytest.mark.slow

@@ -15,10 +15,13 @@ from tests.protocol.catalog.sample import services
 
 WEIGHTS = 6
 """Which field of a service's value they are."""
+FIRST_OPTIONAL = 8
+"""The fields from this index on may have any value."""
 
 WEB = Service(
     "web 1/\N{SNOWMAN}", "web", ("a", "b"), "10.0.0.1", 80, (("k", "v"),), True, (10, 1), (("lan", "10.1.0.1", 8_080),)
 )
+wire_integers = st.integers(-(2**63), 2**64 - 1)
 
 
 @pytest.mark.slow
@@ -40,34 +43,29 @@ def test_service_bytes_do_not_change() -> None:
     assert Service("a", "a").encode().hex() == "98a16190a0009" + "0c292010190"
 
 
-@given(st.binary(max_size=200))
-def test_service_from_arbitrary_bytes_is_decoded_or_malformed(data: bytes) -> None:
-    try:
-        Service.decode("a", data)
-    except MalformedMessage:
-        pass
-
-
-@pytest.mark.slow
-@example(Service("a", "web"), WEIGHTS, [1, 2, 3])
+@example(WEB, [1, 2, 3])
 @given(
-    services, st.integers(0, 7), st.one_of(st.none(), st.integers(), st.text(), st.binary(), st.lists(st.integers()))
+    st.sampled_from([WEB, Service("a", "a"), replace(WEB, socket_path="/run/web.sock", required_tags=("a",))]),
+    st.one_of(st.none(), wire_integers, st.text(), st.binary(), st.lists(wire_integers)),
 )
-def test_service_with_a_mutated_field_is_decoded_or_malformed(service: Service, index: int, value: Any) -> None:
-    """A field of another type or size is malformed; what a later version adds to the weights is ignored."""
-    fields = list(unpack(service.encode()))
-    fields[index] = value
-    try:
-        data = pack(fields)
-    except OverflowError:
-        return
-    if index == WEIGHTS and isinstance(value, list):
-        fields[index] = value[:2]
-    try:
-        read = Service.decode("a", data)
-    except MalformedMessage:
-        return
-    assert read.encode() == pack(fields)
+def test_service_with_a_mutated_field_is_decoded_or_malformed(service: Service, value: Any) -> None:
+    """A field of another type or size is malformed; what a later version adds to the weights is ignored.
+
+    Generating a value costs far more than decoding a service, so each value is tried in every field.
+    """
+    valid = unpack(service.encode())
+    for index in range(len(valid)):
+        fields = list(valid)
+        fields[index] = value
+        try:
+            read = Service.decode(service.id, pack(fields))
+        except MalformedMessage:
+            assert index < FIRST_OPTIONAL
+            continue
+        if index == WEIGHTS:
+            fields[index] = value[:2]
+        if index < FIRST_OPTIONAL:
+            assert read.encode() == pack(fields)
 
 
 @pytest.mark.parametrize(

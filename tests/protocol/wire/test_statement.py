@@ -1,5 +1,6 @@
 """Statements as bytes: round trips and bounds."""
 
+from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any
@@ -9,10 +10,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from shoal.protocol.address import Address, PrivateAddress
 from shoal.protocol.error import MalformedMessage
 from shoal.protocol.wire.field import INCARNATION_MAX
 from shoal.protocol.wire.statement import (
     RECORD_SIZE_MAX,
+    SIGNATURE_SIZE,
     VERSION_MAX,
     Record,
     Statement,
@@ -20,6 +23,7 @@ from shoal.protocol.wire.statement import (
     statement_author,
     statement_subject,
 )
+from tests.protocol.wire.fact_sample import sign_fact
 from tests.protocol.wire.sample import author, statements
 
 A, B = author(1), author(2)
@@ -161,25 +165,26 @@ def test_statement_refuses_a_revocation_by_its_own_subject(revoked: bool) -> Non
         decode_statement(raw_revocation(A.id, A.key, A.id, 5, revoked))
 
 
-@given(st.binary(max_size=700))
-def test_statement_decoder_raises_only_malformed_on_arbitrary_bytes(raw: bytes) -> None:
-    try:
-        decode_statement(raw)
-    except MalformedMessage:
-        pass
+ONE_OF_EACH_KIND = {
+    "record": A.record(5, begun=3, license_id="l", display_name="é", tags={"a": "1", "b": ""}),
+    "dial-only record": A.record(address=PrivateAddress.of(A.id, Address("fd00::1", 7946), (B.id,)), fact_version=9),
+    "accusation": A.accuse(B.id),
+    "eviction": A.evict(B.id),
+    "revocation": A.revoke(B.id),
+    "fact": sign_fact(A, b"key", 1, b"value"),
+    "key change": A.add_key(bytes(32), rotates=True),
+}
 
 
-@pytest.mark.slow
-@given(statements, st.data())
-def test_statement_decoder_raises_only_malformed_on_mutated_bytes(statement: Statement, data: st.DataObject) -> None:
-    raw = bytearray(statement.raw)
-    raw[data.draw(st.integers(64, len(raw) - 1))] = data.draw(st.integers(0, 255))
-    cut = data.draw(st.integers(0, len(raw)))
-    for mutant in (bytes(raw), bytes(raw[:cut]), bytes(raw) + b"\xc0"):
-        try:
+@given(st.sampled_from(list(ONE_OF_EACH_KIND)), st.binary(min_size=1, max_size=1), st.data())
+def test_statement_decoder_raises_only_malformed_on_mutated_bytes(kind: str, byte: bytes, data: st.DataObject) -> None:
+    """Generating a byte costs far more than decoding a statement, so each byte is tried at every position."""
+    raw = ONE_OF_EACH_KIND[kind].raw
+    mutants = [raw[:index] + byte + raw[index + 1 :] for index in range(SIGNATURE_SIZE, len(raw))]
+    truncated = raw[: data.draw(st.integers(0, len(raw)))]
+    for mutant in (*mutants, truncated, raw + byte):
+        with suppress(MalformedMessage):
             decode_statement(mutant)
-        except MalformedMessage:
-            pass
 
 
 def test_statement_with_another_signature_is_another_statement() -> None:
