@@ -39,7 +39,7 @@ def alone() -> tuple[list[Result], str]:
         return carry_out(pool)
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 def test_campaign_has_the_same_results_with_two_jobs(alone: tuple[list[Result], str]) -> None:
     with open_pool(2) as pool:
         assert carry_out(pool) == alone
@@ -106,7 +106,7 @@ def test_only_the_run_that_kills_its_worker_is_lost() -> None:
     assert list(results.values()) == [replace(run_trial(trial), wall_s=0.0) for trial in trials]
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 def test_run_is_retried_after_its_worker_is_killed() -> None:
     with ProcessPool(1) as pool:
         pool.submit(0, Trial("steady", 1, 5))

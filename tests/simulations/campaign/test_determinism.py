@@ -40,7 +40,7 @@ def test_determinism_same_seed_same_trace() -> None:
     assert trace(7) != trace(8)
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 @pytest.mark.parametrize("hash_seed", ["1", *long_cases("4242")])
 def test_determinism_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     code = "from tests.simulations.campaign.test_determinism import trace; print(trace(7))"

@@ -190,7 +190,7 @@ def test_report_reads_saved_results_or_runs_a_campaign(tmp_path: Path) -> None:
     assert "<h1>Crashes</h1>" in page.read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 def test_interrupted_campaign_prints_partial_results(tmp_path: Path) -> None:
     """Ctrl-C stops the workers, leaves only complete lines in the file, and exits with 130."""
     file = tmp_path / "results.jsonl"

@@ -31,7 +31,7 @@ def test_ports_in_use_are_skipped(kind: socket.SocketKind) -> None:
         assert taken not in [free_port() for _ in range(3)]
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 @LINUX
 def test_concurrent_processes_get_different_blocks() -> None:
     own = free_port()
