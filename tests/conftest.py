@@ -15,8 +15,11 @@ from hypothesis import HealthCheck, settings, strategies
 from shoal.node.process.repeat_limit import REPEATS
 from shoal.node.runtime.supervisor import fail_on_errors
 from tests.support import memo_check, surroundings
+from tests.support.cost_report import CostReport
 from tests.support.effort import examples, required_markers
 from tests.support.locks import locked
+from tests.support.parts import Part, parse_part
+from tests.support.passed_record import PassedRecord
 from tests.support.slow_report import SlowReport
 from tests.support.strange_server import closed_port
 
@@ -37,8 +40,20 @@ WHOLE_AGENTS = Path(__file__).parent / "end_to_end"
 ONLY_PROCESS_TESTS = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.end_to_end\b", re.MULTILINE)
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--costs", action="store_true", help="report the CPU time of each folder and the slowest cases")
+    parser.addoption("--part", type=parse_part, metavar="3/8", help="run one of several parts of the selection")
+    parser.addoption("--passed", type=Path, metavar="FILE", help="omit the tests in FILE, and add those that pass")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(SlowReport())
+    if config.option.costs:
+        config.pluginmanager.register(CostReport())
+    if config.option.part:
+        config.pluginmanager.register(Part(*config.option.part))
+    if config.option.passed:
+        config.pluginmanager.register(PassedRecord(config.option.passed, is_worker=hasattr(config, "workerinput")))
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -59,7 +74,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     text = collection_path.read_text()
     required = required_markers(config)
     has_only_process_tests = ONLY_PROCESS_TESTS.search(text) is not None
-    if "end_to_end" in required and "mark.end_to_end" not in text:
+    if any(f"mark.{name}" not in text for name in required & {"end_to_end", "unprivileged"}):
         return True
     if "not end_to_end" in required and has_only_process_tests:
         return True

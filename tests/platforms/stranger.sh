@@ -1,19 +1,21 @@
 #!/usr/bin/env bash
-# Run the README's `make up` and `make test` as a new reader would: `bash tests/platforms/stranger.sh [COMMIT]`.
+# Run the README's `make up` and `make test` as a new reader would: `bash tests/platforms/stranger.sh`.
 #
 # The reader is not root, has no compiler, and unpacks a source archive into a path with a space. The shell has a proxy,
 # umask 077 and a time zone of +5:45. The tests run in a network namespace with nothing but IPv4 loopback.
 # The interpreter is the newest on conda-forge, unless PYTHON names one that every user may run. This needs root.
+#
+# CI runs `make test` only here, so the tests that the reader skips run afterwards, as root and in this checkout.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-commit=${1:-HEAD}
 READER=nobody
 UP_TIMEOUT_S=600
 
 work=$(mktemp -d /tmp/stranger.XXXXXX)
 home=$work/first.last
 source="$home/My Projects/shoal"
+passed=$home/passed-tests
 up_pid=
 
 clean_up() {
@@ -45,7 +47,10 @@ install_python() {
 unpack_source() {
     mkdir -p "$source" "$home/tmp"
     if [ -e .git ]; then
-        git archive "$commit"
+        # A separate index lets the archive have the uncommitted changes too, which the rest of CI tests.
+        export GIT_INDEX_FILE=$work/index
+        git add --all
+        git archive "$(git write-tree)"
     else
         tar --create --exclude './.[a-z]*' --exclude ./build --exclude ./site --exclude '*.egg-info' .
     fi | tar --extract --no-same-permissions --directory "$source"
@@ -88,7 +93,10 @@ stop_cluster
 
 "${as_reader[@]}" make python-clients # what `make test` downloads
 without_ipv6='ip link set lo up && { ip -6 addr flush dev lo || true; } && exec "$@"'
-unshare --net sh -c "$without_ipv6" sh "${as_reader[@]}" make test
+unshare --net sh -c "$without_ipv6" sh "${as_reader[@]}" make test PASSED="$passed"
 
 # The rest of CI runs as root, which skips these.
 "${as_reader[@]}" .venv/bin/python -m pytest -q -p tests.support.no_skips -m unprivileged
+
+umask 022
+make --no-print-directory test-fast PASSED="$passed"
