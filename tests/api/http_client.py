@@ -34,7 +34,7 @@ server = "asgi"
 class SharedMapApp(HttpApp):
     """Shares its URL map with apps that have the same rules: tests build thousands, and the map is most of the cost.
 
-    Views, hooks and caches are never shared. An app that gains a rule after its map was read gets a map of its own.
+    Views, hooks and caches are never shared. An app that gains an ordinary Quart route gets a map of its own.
     """
 
     maps: ClassVar[dict[tuple, Map]] = {}
@@ -55,11 +55,13 @@ class SharedMapApp(HttpApp):
         self._own, self._shared, self._deferred = url_map, None, []
 
     def add_url_rule(self, rule, endpoint=None, view_func=None, **options) -> None:
-        if self._shared is not None:
+        is_from_a_route_table = "implies_head" in options
+        if self._deferred is not None and not is_from_a_route_table:
             self._build_map()
         if self._deferred is None:
             super().add_url_rule(rule, endpoint, view_func, **options)
         else:
+            self._shared = None  # the documentation's routes are added after it has read the others
             self._deferred.append((rule, endpoint, view_func, options))
             self.view_functions[endpoint] = view_func
 
