@@ -38,6 +38,7 @@ memo_check.install()
 
 WHOLE_AGENTS = Path(__file__).parent / "end_to_end"
 ONLY_PROCESS_TESTS = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.end_to_end\b", re.MULTILINE)
+ONLY_SLOW_TESTS = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.slow\b", re.MULTILINE)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -79,6 +80,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if "not end_to_end" in required and has_only_process_tests:
         return True
     if "not slow" in required and has_only_process_tests and "mark.smoke" not in text:
+        return True
+    if "not slow" in required and ONLY_SLOW_TESTS.search(text):
         return True
     return None
 
