@@ -84,6 +84,12 @@ def call(agent: Agent, method: str, target: str, body: Any = None, *, token: str
     return json.loads(text or "null")
 
 
+def stop(agent: Agent, how: signal.Signals = signal.SIGTERM) -> None:
+    """Send a signal, and wait until the agent has exited. SIGINT makes it leave first."""
+    os.kill(agent.pid, how)
+    os.waitpid(agent.pid, 0)
+
+
 def fill(agent: Agent, peer: Agent) -> dict[str, str]:
     """Store something of every kind; return the secrets of a valid and a revoked token."""
     link = f"--http {agent.listening['http']} --data-dir {agent.name}"

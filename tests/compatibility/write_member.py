@@ -31,7 +31,9 @@ from typing import Any
 from tests.compatibility.record import Agent, load, running, succeed, using, wait_until
 from tests.compatibility.write_data import call, hide_boot_id
 
-ADDRESSES = {name: f"127.0.0.1:{port}" for port, name in enumerate(("n1", "issuer", "crashed", "retired"), 6021)}
+ADDRESSES = {
+    name: f"127.0.0.1:{port}" for port, name in enumerate(("n1", "issuer", "crashed", "retired", "namesake"), 6021)
+}
 """The ports are below those that the kernel and the other tests allocate."""
 SHARED = "--acl --cluster-tokens --region north --datacenter attic --reap-after 48h --restart-grace 1s"
 KINDS = ("member", "service", "check", "admin", "agent")
