@@ -1,10 +1,13 @@
-"""This checkout and the previous release take turns on one journal. Only this one records the states of services."""
+"""This checkout and the previous release take turns on one journal."""
 
 import signal
 import subprocess
+from datetime import UTC, datetime
+from itertools import pairwise
 
 import pytest
 
+from shoal.node.journal.spool import Spool
 from shoal.simulations.processes.agent_process import COMMAND
 from tests.compatibility.shared_directory import running
 from tests.support.polling import wait_until
@@ -42,40 +45,41 @@ def stop(agent):
 
 
 def own_fields(found):
-    """Return what every version shows of the entries that are not about states."""
-    shared = (one for one in found if one["event"] not in ("service-state", "service-view"))
-    return [(one["time"], one["event"], one["name"], one["text"]) for one in shared]
+    """Return what every version shows of some entries."""
+    return [(one["time"], one["event"], one["name"], one["text"], one.get("status")) for one in found]
 
 
-def test_each_version_opens_and_shows_the_journal_of_the_other(tmp_path, released):
-    with running(tmp_path, released, *FLAGS) as agent:
-        set_status(agent, "pass")
-        first = entries(agent)
-        stop(agent)
+def test_each_version_continues_the_journal_of_the_other(tmp_path, released):
+    before, recorded = [], []
+    for command, other in pairwise((released, COMMAND, released, COMMAND, released)):
+        with running(tmp_path, command, *FLAGS) as agent:
+            assert own_fields(entries(agent))[: len(before)] == before
+            for status, state in (("pass", "passing"), ("fail", "down")):
+                set_status(agent, status)
+                recorded.append(state)
+                wait_until(f"web is {state}", lambda agent=agent: states(agent) == recorded)
+            for reader in (command, other):
+                assert "web is down in dc1: an instance on n1 is critical" in history(agent, "web", command=reader)
+                assert "web was down in dc1 at this time" in history(agent, "web", "--since", "0s", command=reader)
+            before = own_fields(entries(agent))
+            stop(agent)
+    assert not list(agent.data_dir.glob("*.damaged"))
+
+
+def test_previous_release_replays_the_spool_after_a_crash(tmp_path, released):
+    def is_spooled(state):
+        return any(seen.entry.status == state for seen in Spool(agent.data_dir / "journal.db").read())
 
     with running(tmp_path, COMMAND, *FLAGS) as agent:
-        assert own_fields(entries(agent))[: len(first)] == own_fields(first)
         set_status(agent, "pass")
         wait_until("web has a state", lambda: states(agent) == ["passing"])
         set_status(agent, "fail")
-        wait_until("web is down", lambda: states(agent) == ["passing", "down"])
-        second = entries(agent)
-        assert "web is down in dc1: an instance on n1 is critical" in history(agent, "web")
-        assert "web was down in dc1 at this time" in history(agent, "web", "--since", "0s")
-        assert "web is down in dc1: an instance on n1 is critical" in history(agent, "web", command=released)
-        stop(agent)
+        wait_until("the failure is in the spool", lambda: is_spooled("down"))
+        agent.kill()
+        killed_at = datetime.now(UTC)
+        assert is_spooled("down")
 
     with running(tmp_path, released, *FLAGS) as agent:
-        assert own_fields(entries(agent))[: len(own_fields(second))] == own_fields(second)
-        set_status(agent, "pass")
-        rolled_back_at = entries(agent)[-1]["time"]
-        assert "was registered" in history(agent, "web", command=released)
-        assert "was registered" in history(agent, "web", "--since", "1h")
-        stop(agent)
-
-    with running(tmp_path, COMMAND, *FLAGS) as agent:
-        set_status(agent, "pass")
-        wait_until("web has recovered", lambda: states(agent) == ["passing", "down", "passing"])
-        lost, regained = [one for one in entries(agent) if one["event"] == "service-view"]
-        assert lost["time"] < rolled_back_at < regained["time"]
-        assert not list(agent.data_dir.glob("*.damaged"))
+        replayed = [one for one in entries(agent, "web") if datetime.fromisoformat(one["time"]) < killed_at]
+    events = [(one["event"], one.get("status")) for one in replayed]
+    assert events.count(("check-status", "critical")) == events.count(("service-state", "down")) == 1

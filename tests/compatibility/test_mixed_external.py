@@ -48,7 +48,6 @@ def test_host_that_moves_takes_no_node_along_until_it_is_the_last(cluster):
 @pytest.mark.long
 @pytest.mark.parametrize("released", [previous_release()], indirect=True)
 def test_node_from_a_partial_view_comes_to_rest_beside_a_released_member(released, cluster):
-    """It has scoped keys, where the previous release would choose plain ones."""
     new, old = (cluster.make(name, "--datacenter", "east") for name in ("new", "old"))
     old.command = released
     cluster.start_made()

@@ -16,7 +16,7 @@ from shoal.simulations.processes.agent_process import AgentProcess
 from tests.compatibility.archives import unpack
 from tests.compatibility.write_endings import stored, stored_values
 
-pytestmark = pytest.mark.parametrize("release", ["0.8.0"])
+pytestmark = [pytest.mark.slow, pytest.mark.parametrize("release", ["0.8.0"])]
 
 
 @pytest.fixture

@@ -78,12 +78,9 @@ def test_backlogs_are_delivered(tmp_path, agent, expected, release):
 @pytest.mark.long
 @pytest.mark.parametrize("release", ["current"])
 def test_backlogs_are_delivered_after_a_rollback(tmp_path, agent, expected, released):
-    """0.12.0 reads no ledger, so the departure stays owed until the next upgrade."""
     with running(agent, released):
-        wait_for_input(tmp_path, expected["events"])
-        check_messages(agent, expected)
-    with running(agent, COMMAND):
         wait_for_input(tmp_path, expected["events"] + expected["departure"])
+        check_messages(agent, expected)
 
 
 @pytest.mark.long

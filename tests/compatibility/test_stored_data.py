@@ -10,7 +10,7 @@ from shoal.node.storage.store import Store
 from shoal.simulations.processes.agent_process import AgentProcess
 from tests.compatibility.archives import unpack, without_new_fields
 from tests.compatibility.write_data import HANDLERS, cursor_rows, stored_state
-from tests.support.effort import long_except_last
+from tests.support.effort import long_except_last, slow_except_last
 from tests.support.polling import wait_until
 from tests.support.webhook_receiver import receiving_webhooks
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.end_to_end
 
 @pytest.mark.smoke
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", long_except_last(9, releases_since("0.1.0-build2")))
+@pytest.mark.parametrize("release", slow_except_last(9, releases_since("0.1.0-build2")))
 def test_agent_serves_what_the_release_stored(tmp_path, release, source):
     """Identity, tags, keys, tokens, revocations, license, services and checks survive this start and the next."""
     flags = ("--license", str(tmp_path / "first.license"), "--acl", "--consul-http", "127.0.0.1:0")

@@ -27,7 +27,7 @@ from tests.compatibility.write_member import (
 )
 from tests.compatibility.write_records import records
 from tests.compatibility.write_tls import served_certificate
-from tests.support.effort import long_except, long_except_last
+from tests.support.effort import long_except, long_except_last, slow_except_last
 from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.end_to_end
@@ -115,7 +115,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", long_except_last(6, releases_since("0.3.0")))
+@pytest.mark.parametrize("release", slow_except_last(6, releases_since("0.3.0")))
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -159,6 +159,16 @@ def test_peer_states_are_restored(tmp_path, release, source):
     expected = unpack(f"{release}-member", source, agent, tmp_path)
     with closing(Store.open(agent.data_dir)) as store:
         assert peer_states(store) == expected["peer_states"] != {}
+
+
+@pytest.mark.parametrize("source", ["data directory", "backup"])
+@pytest.mark.parametrize("release", long_except_last(2, releases_since("0.13.0")))
+def test_contact_of_a_dial_only_member_is_not_dialed(tmp_path, release, source):
+    agent = AgentProcess("n1", tmp_path, ())
+    unpack(f"{release}-member", source, agent, tmp_path)
+    with closing(Store.open(agent.data_dir)) as store:
+        is_dialable = {contact.name: contact.address.is_dialable for contact in store.load_contacts()}
+    assert is_dialable == {"issuer": True, "crashed": False}
 
 
 @pytest.fixture

@@ -44,3 +44,8 @@ def long_except(cases, *quick):
 def long_except_last(count, cases):
     """Return all `cases`, marked as `long` except the last `count`. A list that grows then costs CI no more time."""
     return [*long_cases(*cases[:-count]), *cases[-count:]]
+
+
+def slow_except_last(count, cases):
+    """Like `long_except_last`, but only the very last case stays in `make test`. The other ones in CI are `slow`."""
+    return [*long_cases(*cases[:-count]), *slow_cases(*cases[-count:-1]), cases[-1]]
