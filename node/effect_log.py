@@ -8,7 +8,7 @@ from shoal.protocol.address import Address
 from shoal.protocol.path_condition import PathCondition
 from shoal.protocol.swim.effects import DatagramsBlocked, DuplicateFound, PathChanged, RevocationMerged, Traced
 from shoal.protocol.ulid import MemberId
-from shoal.protocol.wire.statement import CAN_FORWARD, STREAM_PACKETS
+from shoal.protocol.wire.statement import STREAM_PACKETS
 
 _log = logging.getLogger("shoal.node")
 
@@ -41,17 +41,13 @@ def log_effects(driver: Driver) -> None:
     def on_blocked(effect: DatagramsBlocked) -> None:
         if (member := membership.get(effect.id)) is None:
             return
-        is_dial_only = not driver.engine.local.profile.address.is_dialable
-        if is_dial_only and not driver.engine.context.is_capable(effect.id, CAN_FORWARD):
-            _log.warning("%s cannot reach a dial-only member: upgrade it", membership.shown_name(member))
-        else:
-            _log.warning(
-                "%s responds only over TCP: allow UDP between %s and %s; %s",
-                membership.shown_name(member),
-                _describe_end(member.address),
-                _describe_end(driver.engine.local.profile.address, ", the address that this node advertises"),
-                consequence(effect.id),
-            )
+        _log.warning(
+            "%s responds only over TCP: allow UDP between %s and %s; %s",
+            membership.shown_name(member),
+            _describe_end(member.address),
+            _describe_end(driver.engine.local.profile.address, ", the address that this node advertises"),
+            consequence(effect.id),
+        )
 
     def on_duplicate(effect: DuplicateFound) -> None:
         _log.warning(

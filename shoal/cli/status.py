@@ -69,9 +69,7 @@ def _print_status(answer: StatusAnswer) -> None:
 
 
 def _has_packet_loss(answer: StatusAnswer) -> bool:
-    if "note_kinds" in answer:
-        return NoteKind.PACKET_LOSS in answer["note_kinds"]
-    return any(note.startswith("Packet loss") for note in answer["notes"])  # the wording of Shoal 0.12.0
+    return NoteKind.PACKET_LOSS in answer.get("note_kinds", ())
 
 
 def _counts(counts: Mapping[str, int]) -> str:

@@ -11,7 +11,7 @@ its own member list and catalog. Causes are examined before their symptoms, so t
     waves              whom to ask first in a large cluster
     outages            noticing members that keep going down
     reachability       dead datacenters, failed, flapping and unreachable members, and faulty paths
-    dial_only          missing gateways, members to upgrade, and services at private addresses
+    dial_only          missing gateways, and services at private addresses
     packet_loss        the notes that say where probes are being lost
     rejected_hosts     the note about hosts that lack the cluster key
     differences        settings and clocks that should agree

@@ -30,14 +30,3 @@ CAUSE_ADVICE: Final[dict[str, str]] = {
     ),
     ProblemCause.REPLACED: "If the replacement is meant to stay, stop this agent and retire its host.",
 }
-
-_RELEASED_WORDING: Final = (
-    ("not-joined", "does not have this node's cluster key", ProblemCause.WRONG_KEY),
-    ("certificate-not-renewed", "no live member has the CA's key", ProblemCause.NO_SIGNER),
-)
-"""How Shoal 0.12.0 words the causes, which it does not send. These texts must not follow today's."""
-
-
-def infer_cause(kind: str, text: str) -> str:
-    """Return the cause of a problem whose report has no such field, or an empty string."""
-    return next((cause for found, words, cause in _RELEASED_WORDING if found == kind and words in text), "")

@@ -1,11 +1,11 @@
 """The findings about dial-only members, and the evidence that does not count for them.
 
-Nobody dials such a member, so its address is never at fault. It can lack a gateway, a member that is not upgraded can
-be unable to reach it, and its services can be listed at an address that is valid only on its own network.
+Nobody dials such a member, so its address is never at fault. It can lack a gateway, and its services can be listed at
+an address that is valid only on its own network.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from typing import Final
 
@@ -13,7 +13,7 @@ import msgspec
 
 from shoal.api.facade.members import Members, MemberView
 from shoal.api.facade.status.finding import Finding, Kind, list_names
-from shoal.api.facade.status.report import Report, short_id
+from shoal.api.facade.status.report import Report
 from shoal.node.node import Node
 from shoal.protocol.address import is_loopback, pack_host
 from shoal.protocol.catalog.dns import METRICS_ID
@@ -44,7 +44,7 @@ def explain_missing_gateway(node: Node, members: Members) -> str:
     if not dialable:
         reason = "all other members are dial-only too"
     elif not capable:
-        reason = f"no member that it can dial is upgraded ({list_names(one.name for one in dialable)})"
+        reason = f"no member that it can dial offers to be one ({list_names(one.name for one in dialable)})"
     else:
         reason = f"every member that could be one is down or unreachable ({list_names(capable)})"
     effect = "Nothing reaches it"
@@ -67,36 +67,15 @@ def gateway_finding(members: Sequence[MemberView]) -> Finding:
     return Finding(Kind.NO_GATEWAY, f"{list_names(names)}: no live gateway, because {reason}.", names)
 
 
-def find_outdated(members: Sequence[MemberView]) -> list[MemberView]:
-    """Return the live members that cannot reach dial-only members, if the cluster has any of those."""
-    if not any(one.is_dial_only and one.status is not Status.LEFT for one in members):
-        return []
-    return [one for one in members if one.serf_status is Status.ALIVE and not (one.is_dial_only or one.can_forward)]
-
-
-def upgrade_findings(outdated: Sequence[MemberView]) -> Iterator[Finding]:
-    """Name the members that `find_outdated` has returned."""
-    if names := tuple(sorted(member.name for member in outdated)):
-        summary = f"{list_names(names)} must be upgraded to reach the cluster's dial-only members."
-        yield Finding(Kind.UPGRADE_NEEDED, summary, names)
-
-
-def without_indirect_paths(reports: Mapping[str, Report], dial_only: set[str], outdated: set[str]) -> dict[str, Report]:
+def without_indirect_paths(reports: Mapping[str, Report], dial_only: set[str]) -> dict[str, Report]:
     """Drop the results that would blame the network for a path that does not exist. All members are given by ID.
 
-    A connection to a dial-only member tests the paths to its gateways, which are reported in their own right. An
-    outdated member sends to the private address instead, so everything between the two seems to be lost.
+    A connection to a dial-only member tests the paths to its gateways, which are reported in their own right.
     """
     cleaned = dict(reports)
     for id, report in reports.items() if dial_only else ():
-        cut_off = dial_only if id in outdated else outdated if id in dial_only else set()
-        short_ids = set(map(short_id, cut_off))
-        cleaned[id] = msgspec.structs.replace(
-            report,
-            paths={peer: found for peer, found in report.paths.items() if peer not in cut_off},
-            reach={peer: found for peer, found in report.reach.items() if not (peer in dial_only or peer in cut_off)},
-            lost_probes=tuple(probe for probe in report.lost_probes if probe[0] not in short_ids),
-        )
+        reach = {peer: found for peer, found in report.reach.items() if peer not in dial_only}
+        cleaned[id] = msgspec.structs.replace(report, reach=reach)
     return cleaned
 
 

@@ -6,7 +6,6 @@ import pytest
 import trio
 
 from shoal.api.facade.status.dial_only import LINK_NOTICE_INTERVALS
-from shoal.api.facade.status.report import short_id
 from shoal.api.facade.tokens import Scope
 from shoal.embedding.view import MembersView
 from shoal.protocol.address import Address, PrivateAddress
@@ -19,14 +18,14 @@ from tests.api.native.status_reports import PATH, findings, reporting
 from tests.node.cut_off import lose, regain
 
 LAN = Address("192.168.1.20", 7946)
-UPGRADED = CAPABILITIES | CAN_FORWARD
+GATEWAY = CAPABILITIES | CAN_FORWARD
 
 
 def private(number, *gateways, local=LAN):
     return PrivateAddress.of(identity(number).id, local, tuple(identity(one).id for one in gateways))
 
 
-def make_cluster(capabilities=UPGRADED, **config):
+def make_cluster(capabilities=GATEWAY, **config):
     """n2 and n3 are servers, and n4 and n5 are devices. n3 and both devices have the same address."""
     view = MemoryNode(1, **config)
     view.add_member(2, capabilities=capabilities)
@@ -159,7 +158,7 @@ async def test_device_reports_a_missing_link_only_after_a_while():
     view = MemoryNode(1, dial_only=True)
     wait_for_notice(view)
     assert await findings(view) == []
-    view.add_member(2, capabilities=UPGRADED)
+    view.add_member(2, capabilities=GATEWAY)
     assert await findings(view) == []
     wait_for_notice(view)
     assert await findings(view) == [("no-gateway", "critical", "n1")]
@@ -176,25 +175,11 @@ async def test_device_whose_servers_are_down_blames_no_other_device():
     assert "cannot tell" in finding["summary"]
 
 
-async def test_device_says_that_no_server_is_upgraded():
+async def test_device_says_that_no_server_offers_to_be_a_gateway():
     view = make_cluster(CAPABILITIES, dial_only=True)
     wait_for_notice(view)
-    assert await findings(view) == [("no-gateway", "critical", "n1"), ("upgrade-needed", "warning", "n2", "n3")]
-    assert "upgraded" in (await status(view))["findings"][0]["summary"]
-
-
-async def test_outdated_member_is_one_finding_and_only_beside_devices(view):
-    view.change_member(2, capabilities=CAPABILITIES)
-    for number, peer in ((2, member_id(4)), (4, member_id(2))):
-        view.remote_responders[number] = reporting(paths={peer: "tcp_only"}, reach={peer: "unreachable"})
-    for number, peer in ((2, member_id(5)), (5, member_id(2))):
-        lost = {"lost_probes": ((short_id(peer), 0),) * 20, "delivered_probes": (short_id(member_id(3)),) * 40}
-        view.remote_responders[number] = reporting(paths={member_id(4): "tcp_only"} if number == 2 else {}, **lost)
-    assert await findings(view) == [("upgrade-needed", "warning", "n2")]
-    assert (await status(view))["notes"] == []
-    for number in (4, 5):
-        view.set_status(number, Status.LEFT)
-    assert await findings(view) == []
+    assert await findings(view) == [("no-gateway", "critical", "n1")]
+    assert "n2 and n3" in (await status(view))["findings"][0]["summary"]
 
 
 @pytest.mark.parametrize(

@@ -115,7 +115,10 @@ ALERTS = {
     Kind.INTERNAL_ERROR: ("InternalError", []),
     Kind.WEBHOOK_BACKLOG: ("WebhookBacklog", []),
     Kind.RELOAD_REJECTED: ("ReloadRefused", series("shoal_config_reloaded", "0")),
-    Kind.CERTIFICATE_EXPIRING: ("CertificateExpires", series("shoal_certificate_expires_seconds", "9")),
+    Kind.CERTIFICATE_EXPIRING: (
+        "CertificateExpires",
+        series("shoal_certificate_expires_seconds", "1") + series("shoal_certificate_notice_seconds", "9"),
+    ),
     Kind.CERTIFICATE_NOT_RENEWED: ("CertificateInvalid", []),
     Kind.CERTIFICATE_LACKS_ADDRESS: ("CertificateInvalid", []),
     Kind.CA_NOT_VALID: ("CertificateInvalid", []),
@@ -131,7 +134,6 @@ NO_ALERT = {
     Kind.TCP_BLOCKED: "Only the status query tests TCP. Missed syncs raise ShoalNotSynced or ShoalViewsDiffer.",
     Kind.PATH_BLOCKED: "Only the status query tests paths. Other members relay, or else ShoalPartition fires.",
     Kind.NO_GATEWAY: "Nothing reaches such a member, so the others soon raise ShoalMemberFailed.",
-    Kind.UPGRADE_NEEDED: "It is normal during an upgrade. A member that fails because of it raises ShoalMemberFailed.",
     Kind.SERVICE_UNREACHABLE: "It takes a query to the service's host, and arises only when a service is set up.",
     Kind.NAME_CONFLICT: "Both members keep working, under distinct names.",
     Kind.CLOCK_SKEW: "It takes a query to every member. Failure detection does not depend on the clocks.",
@@ -331,16 +333,13 @@ def test_certificate_alert_follows_the_notice_of_each_member(tmp_path):
         "invalid": (-1, 18, False, "Expires"),
         "late": (300, 336, True, "Expires"),
         "renumbered": (300, 100, True, "Invalid"),
-        "0.12.0 fresh": (400, None, False, None),
-        "0.12.0 late": (300, None, True, "Expires"),
     }
     inputs, raised = [], []
     for cluster, (left_h, notice_h, is_failing, alert) in cases.items():
         inputs += series("up", "1", cluster=cluster)
         inputs += series("shoal_finding", str(int(is_failing)), cluster=cluster, kind="certificate-not-renewed")
         for name, hours in (("expires", left_h), ("notice", notice_h)):
-            if hours is not None:
-                inputs += raw(f"shoal_certificate_{name}_seconds", f"{hours * 3600}+0x{MINUTES}", cluster=cluster)
+            inputs += raw(f"shoal_certificate_{name}_seconds", f"{hours * 3600}+0x{MINUTES}", cluster=cluster)
         if alert:
             raised.append({"labels": f'{{alertname="ShoalCertificate{alert}",cluster="{cluster}"}}', "value": 1})
     check_samples(tmp_path, inputs, "alertname, cluster", {10: raised})

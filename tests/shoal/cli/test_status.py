@@ -47,12 +47,9 @@ def test_incomplete_check_exits_with_1(agent, run):
 def test_headline_mentions_packet_loss(agent, run, member_status, not_asked, code):
     answer = trio.run(status_with, member_status) | {"not_asked": not_asked}
     note = Loss(("id",), Count(80, 32), Count(40)).describe({"id": "n3"})
-    del answer["note_kinds"]  # an agent of 0.12.0 sends none
     for fields, has_loss in (
         ({"notes": ["Any text."], "note_kinds": ["packet-loss"]}, True),
         ({"notes": [note], "note_kinds": ["restarting"]}, False),
-        ({"notes": [note]}, True),
-        ({"notes": ["Restarting: n3."]}, False),
     ):
         agent.answer("GET /v1/cluster/status", answer | fields)
         result = run("status")
