@@ -143,28 +143,13 @@ def test_tags_sends_all_changes_in_one_request(agent: FakeAgent, run: Run) -> No
     result = run("tags", "--set", "a=b=c", "--delete", "old", "--json")
 
     assert json.loads(result.stdout) == {"a": "b=c"}
-    assert agent.last().body == {"set": {"a": "b=c"}, "delete": ["old"]}
+    assert agent.last().body == {"set": {"a": "b=c"}, "delete": ["old"], "reset": []}
 
 
 def test_tags_resets_several_keys(agent: FakeAgent, run: Run) -> None:
     agent.answer("PUT /v1/cluster/tags", {"tags": {"role": "web"}})
     assert "web" in run("tags", "--reset", "role,rack", "--reset", "zone").stdout
     assert agent.last().body == {"set": {}, "delete": [], "reset": ["role", "rack", "zone"]}
-
-
-@pytest.mark.parametrize("is_old", [True, False])
-def test_rejected_reset_advises_an_upgrade_only_if_the_agent_lacks_it(agent: FakeAgent, run: Run, is_old: bool) -> None:
-    rejection = Reply(400, b'{"error": "its reason", "code": "INVALID_REQUEST"}')
-    accepted = Reply(200, b'{"tags": {}}')
-    agent.routes["PUT /v1/cluster/tags"] = lambda asked: rejection if is_old or asked.body["reset"] else accepted
-    result = run("tags", "--reset", "dc")
-    assert (result.exit_code, "upgrade" in result.stderr, "its reason" in result.stderr) == (1, is_old, not is_old)
-
-
-def test_tags_fails_if_an_older_agent_keeps_a_deleted_tag(agent: FakeAgent, run: Run) -> None:
-    agent.answer("PUT /v1/cluster/tags", {"tags": {"role": "web"}})
-    result = run("tags", "--delete", "role")
-    assert (result.exit_code, "'role'" in result.stderr) == (1, True)
 
 
 @pytest.mark.parametrize("tag", ["a", "=b", ""])

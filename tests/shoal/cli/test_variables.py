@@ -38,7 +38,7 @@ def test_tags_are_trimmed(run, agent):
     assert (
         run("tags", "--set", "role = web", "--set", "a = 1,2", "--delete", " b, c", "--delete", '"d "').exit_code == 0
     )
-    assert agent.last().body == {"set": {"role": "web", "a": "1,2"}, "delete": ["b", "c", "d "]}
+    assert agent.last().body == {"set": {"role": "web", "a": "1,2"}, "delete": ["b", "c", "d "], "reset": []}
 
 
 @pytest.mark.parametrize("line", ["tags --set a", "join a,b", "leave --data-dir ~nosuchuser", 'leave --data-dir "/x'])

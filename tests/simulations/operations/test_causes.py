@@ -75,12 +75,13 @@ async def test_another_key_is_blamed_only_on_an_address_that_it_singles_out(
     assert (await advice(n1, "member-failed") == [OTHER_KEY_ADVICE.format(member="n3")]) is is_blamed
 
 
-def test_problem_of_an_older_member_merges_and_gets_the_same_advice():
+def test_problems_with_one_cause_merge_and_get_its_advice():
     text = "n1 does not have this node's cluster key, which was retired or belongs to another cluster"
-    old = {"kind": "not-joined", "text": text, "is_critical": True}
+    problem = {"kind": "not-joined", "text": text, "is_critical": True}
     settings = dict.fromkeys(("time", "restart_grace_s", "host_timeout_s", "stop_grace_s"), 0)
     settings |= {"profile": "lan", "operator_key": ""}
-    problems = {"a": old, "b": old | {"cause": "wrong-key"}, "c": old | {"cause": ""}, "d": old | {"cause": "newer"}}
+    causes = {"a": "wrong-key", "b": "wrong-key", "c": "", "d": "newer"}
+    problems = {name: problem | {"cause": cause} for name, cause in causes.items()}
     reports = {name: msgspec.convert({**settings, "problems": [one]}, status.Report) for name, one in problems.items()}
     assert [(one.members, one.advice) for one in status._merge_problems(reports, set())] == [
         (("a", "b"), CAUSE_ADVICE[ProblemCause.WRONG_KEY]),
@@ -123,17 +124,6 @@ async def test_entries_of_older_releases_get_their_values(cluster):
         await trio.sleep(1)
     assert [cause for _, cause in await member_causes(n1)] == ["unconfirmed", "unconfirmed", None]
     assert [one["datacenter"] for one in await n1.journal("kind=admin&name=n2")] == ["east"]
-
-
-@simulated(nodes=1)
-async def test_spooled_entries_have_the_length_that_the_previous_release_reads(cluster):
-    (n1,) = cluster.machines
-    await trio.sleep(40)
-    n1.node.history.record(Observation(Entry(MEMBER, n1.host.wall_time(), "member-failed", "n2", "failed")))
-    await trio.sleep(5)
-    line = (n1.data_dir / "journal.db-spool").read_bytes().splitlines()[-1]
-    _, (observation,) = msgspec.json.decode(line)
-    assert (len(observation), len(observation[0])) == (6, 19)
 
 
 @simulated(nodes=2)
