@@ -11,7 +11,7 @@ from shoal.simulations.cli.root import simulations
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("pair", "timeout_s"), [("host_timeout=10", 10), ("host-timeout=10m", 600)])
+@pytest.mark.parametrize(("pair", "timeout_s"), [("host_timeout=10", 10), ("host-timeout=1m", 60)])
 def test_summary_leads_with_detection_times_that_follow_the_setting(pair, timeout_s):
     done = CliRunner().invoke(simulations, ["run", "mass_crash", "--set", pair])
     assert done.exit_code == 0, done.output

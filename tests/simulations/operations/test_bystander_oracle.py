@@ -70,6 +70,7 @@ DEFECTS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("plant", "history", "rules"), DEFECTS)
 def test_planted_defect_is_caught(monkeypatch, plant, history, rules):
     plant(monkeypatch.setattr)

@@ -54,7 +54,7 @@ def status_adds_up_the_datacenters(patch):
     patch(census, "Host", lambda _datacenter, *rest, **fields: make_host("dc1", *rest, **fields))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("plant", "history", "rule"),
     [

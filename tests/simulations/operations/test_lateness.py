@@ -52,6 +52,7 @@ def test_late_check_is_caught(monkeypatch):
     assert "late/healthy" in broken_rules("wan 2; wait 30; register n1")
 
 
+@pytest.mark.long
 def test_change_that_is_left_to_a_sync_by_a_dead_relay_is_caught(monkeypatch):
     monkeypatch.setattr(Handovers, "keep", lambda *_: None)
     history = History.parse("lan 9; register r4; wait 12; cut r1 r2; fail-check r4; wait 0.17; lose r1; wait 25")

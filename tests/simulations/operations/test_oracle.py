@@ -142,7 +142,7 @@ def tags_of_others_are_dropped(patch):
     distort_members(patch, lambda one: one if one.is_local else replace(one, tags={}))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("plant", "history", "rule"),
     [
@@ -189,7 +189,7 @@ def unready_after_a_failure(view):
     return replace(view, is_ready=len(view.live) == len(view.members))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("defect", "history", "rule"),
     [

@@ -37,7 +37,7 @@ DEFECTS = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("plant", "history", "rule"), DEFECTS)
 def test_planted_defect_is_caught(monkeypatch, plant, history, rule):
     plant(monkeypatch.setattr)

@@ -11,7 +11,6 @@ from shoal.simulations.histories.named import NAMED
 from tests.simulations.operations.planted import broken_rules, run
 
 pytestmark = pytest.mark.slow
-LONG = pytest.mark.long
 
 CUT_OFF = str(NAMED["watcher-cut-off"])
 TWO_SITES = str(NAMED["watcher-cut-off-from-two-sites"])
@@ -63,6 +62,7 @@ def nomad_lists_critical_instances(patch):
     patch("shoal.api.nomad.service.available", lambda _, node, services: () if node.is_failed else services)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("plant", "history", "rule"),
     [
@@ -71,9 +71,9 @@ def nomad_lists_critical_instances(patch):
         pytest.param(own_instance_does_not_count, CUT_OFF, "one-story/lookups", id="error beside a local instance"),
         pytest.param(any_doubt_counts_as_being_cut_off, WITH_A_PEER, "one-story/lookups", id="error despite a peer"),
         pytest.param(only_a_lone_node_keeps_backends, TWO_HOSTS, "watcher/shrunk", id="two hosts are cut off"),
-        pytest.param(dns_shrinks, CUT_OFF, "watcher/shrunk", id="only DNS shrinks", marks=LONG),
-        pytest.param(dns_fails, CUT_OFF, "watcher/dns", id="DNS fails early", marks=LONG),
-        pytest.param(embedding_shrinks, CUT_OFF, "watcher/shrunk", id="only embedding shrinks", marks=LONG),
+        pytest.param(dns_shrinks, CUT_OFF, "watcher/shrunk", id="only DNS shrinks"),
+        pytest.param(dns_fails, CUT_OFF, "watcher/dns", id="DNS fails early"),
+        pytest.param(embedding_shrinks, CUT_OFF, "watcher/shrunk", id="only embedding shrinks"),
         pytest.param(nomad_lists_critical_instances, FAILING, "one-story/lookups", id="Nomad ignores checks"),
     ],
 )
@@ -84,7 +84,7 @@ def test_planted_defect_is_caught(monkeypatch, plant, history, rule):
 
 @pytest.mark.parametrize(
     "history",
-    [CUT_OFF, TWO_SITES, pytest.param(TWO_HOSTS, marks=LONG), WITH_A_PEER],
+    [CUT_OFF, TWO_SITES, pytest.param(TWO_HOSTS, marks=pytest.mark.long), WITH_A_PEER],
     ids=["cut off", "two sites", "two hosts", "with a peer"],
 )
 def test_history_is_clean_without_the_defect(history):
