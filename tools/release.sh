@@ -10,7 +10,7 @@ mkdir -p "$record"
 commit=$(git describe --always --dirty --exclude '*' 2>/dev/null || echo "an unknown commit")
 
 for step; do
-    if [ ! -e "$record/$step.passed" ] && make --keep-going --no-print-directory "$step" PASSED="$record/$step.tests"; then
+    if [ ! -e "$record/$step.passed" ] && "${MAKE:-make}" --keep-going --no-print-directory "$step" PASSED="$record/$step.tests"; then
         echo "$commit" >"$record/$step.passed"
     fi
 done

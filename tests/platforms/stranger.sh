@@ -47,8 +47,11 @@ install_python() {
 unpack_source() {
     mkdir -p "$source" "$home/tmp"
     if [ -e .git ]; then
-        # A separate index lets the archive have the uncommitted changes too, which the rest of CI tests.
-        export GIT_INDEX_FILE=$work/index
+        # The archive has the uncommitted changes too, which the rest of CI tests. They go into a separate index and
+        # object store, because root's files would make the repository unusable for its owner.
+        GIT_ALTERNATE_OBJECT_DIRECTORIES=$(git rev-parse --path-format=absolute --git-path objects)
+        export GIT_ALTERNATE_OBJECT_DIRECTORIES GIT_INDEX_FILE=$work/index GIT_OBJECT_DIRECTORY=$work/objects
+        mkdir "$GIT_OBJECT_DIRECTORY"
         git add --all
         git archive "$(git write-tree)"
     else

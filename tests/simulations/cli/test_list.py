@@ -27,7 +27,7 @@ def test_list_as_json_is_one_object() -> None:
     assert found["scenarios"][0]["promises"]
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 def test_help_imports_no_engine() -> None:
     code = (
         "import sys; sys.argv = ['simulations', '--help']\n"

@@ -34,7 +34,7 @@ def test_run_prints_a_command_that_gives_the_same_digest(line: str) -> None:
     assert replayed(again.output) == replayed(first.output)
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 def test_run_replays_in_another_process_under_another_hash_seed() -> None:
     """The command works from a shell, and hash seeds change nothing."""
     first = invoke("run crash --nodes 6 --seed 2")

@@ -8,7 +8,7 @@ import pytest
 from shoal.simulations.processes.disk import SmallDisk, why_not
 
 
-@pytest.mark.slow
+@pytest.mark.end_to_end
 def test_disk_stays_full_after_a_transaction_releases_its_journal(tmp_path):
     if reason := why_not(tmp_path):
         pytest.skip(reason)
