@@ -45,7 +45,7 @@ def test_a_sync_with_a_peer_that_withholds_a_member_does_not_remove_it():
     assert not HistoryTrial.of(8172, history).run().violations
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_count_from_before_any_registration_does_not_end_the_wait_for_facts():
     """After the last heal, the restarted n6 gets the first fact of n2 one datagram before the others."""
     history = History.parse(
