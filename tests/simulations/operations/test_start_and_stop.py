@@ -130,6 +130,7 @@ async def test_what_a_node_has_received_can_be_read_after_it_stopped(cluster):
     assert (await anext(n2.node.messages())).payload == b"hello"
 
 
+@pytest.mark.end_to_end
 @pytest.mark.parametrize("way", ["join", "invitation", "stays away"])
 def test_node_is_whole_again_after_a_leave_without_stay(tmp_path, way):
     async def main():
@@ -152,6 +153,7 @@ def test_node_is_whole_again_after_a_leave_without_stay(tmp_path, way):
         trio.run(main)
 
 
+@pytest.mark.end_to_end
 def test_crash_of_a_task_ends_a_shielded_leave_and_is_the_only_error(tmp_path):
     async def crash():
         raise ZeroDivisionError

@@ -69,7 +69,7 @@ def test_primitives_follow_the_simulated_clock():
     assert run_simulated(program, 60) == pytest.approx([10, 20, 50])
 
 
-@pytest.mark.parametrize("runner", [run_simulated, run_for_real])
+@pytest.mark.parametrize("runner", [run_simulated, pytest.param(run_for_real, marks=pytest.mark.end_to_end)])
 def test_cluster_has_the_same_behavior_in_both_worlds(runner):
     async def program(cluster):
         assert type(cluster) is aio.Cluster

@@ -164,6 +164,7 @@ def test_one_way_cut_drops_one_direction():
     simulate(script, 2)
 
 
+@pytest.mark.end_to_end
 def test_check_that_would_dial_passes_without_dialing(closed_address):
     async def script(sim):
         await sim["n1"].node.register("web", 80, check={"tcp": closed_address, "interval": "1s"})
