@@ -7,6 +7,7 @@ import pytest
 from shoal.benchmarks.command import main
 
 
+@pytest.mark.long
 @pytest.mark.end_to_end
 def test_it_searches_a_full_journal(capsys):
     assert main(["journal", "--tiny", "--json"]) == 0

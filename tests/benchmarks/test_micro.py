@@ -83,6 +83,7 @@ def test_member_takes_little_memory() -> None:
     assert measure_memory(make_authors(make_keyring(), 1_000)).median < 1.25 * 4_035
 
 
+@pytest.mark.long
 @pytest.mark.end_to_end
 @pytest.mark.parametrize("name", long_except(WITH_PROCESSES, "up"))
 def test_multiprocess_subjects_return_nonnegative_figures(capsys: pytest.CaptureFixture[str], name: str) -> None:

@@ -115,7 +115,7 @@ def test_agent_serves_what_the_released_member_stored(tmp_path, release, source)
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("release", slow_except_last(6, releases_since("0.3.0")))
+@pytest.mark.parametrize("release", slow_except_last(3, releases_since("0.3.0")))
 def test_spooled_entries_join_the_journal_once(tmp_path, release):
     """They follow the entries of the database, and a second start does not repeat them."""
     agent = AgentProcess("n1", tmp_path, ("--tag", "role=n1"), bind=ADDRESSES["n1"])
@@ -135,7 +135,7 @@ def test_spooled_entries_join_the_journal_once(tmp_path, release):
             agent.kill()
 
 
-@pytest.mark.parametrize("release", long_except_last(6, releases_since("0.3.0")))
+@pytest.mark.parametrize("release", long_except_last(3, releases_since("0.3.0")))
 def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
     """Without `state.db`, only `inherited.json` has the region and requires a token."""
     agent = AgentProcess("n1", tmp_path, (), bind=ADDRESSES["n1"])
@@ -153,7 +153,7 @@ def test_inherited_settings_survive_the_loss_of_the_database(tmp_path, release):
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup"])
-@pytest.mark.parametrize("release", long_except_last(6, releases_since("0.3.0")))
+@pytest.mark.parametrize("release", long_except_last(3, releases_since("0.3.0")))
 def test_peer_states_are_restored(tmp_path, release, source):
     agent = AgentProcess("n1", tmp_path, ())
     expected = unpack(f"{release}-member", source, agent, tmp_path)
@@ -189,7 +189,7 @@ def tls_cluster(tmp_path, release, source):
 
 
 @pytest.mark.parametrize("source", ["data directory"])
-@pytest.mark.parametrize("release", long_except_last(5, releases_since("0.4.0")))
+@pytest.mark.parametrize("release", long_except_last(3, releases_since("0.4.0")))
 def test_stored_certificates_are_served(tls_cluster, tmp_path):
     """The host starts first, so it has no signer to ask."""
     signer, host, expected = tls_cluster

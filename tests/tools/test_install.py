@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import ROOT
+from tests.support.effort import long_cases
 from tests.support.programs import run
 
 pytestmark = pytest.mark.end_to_end
@@ -298,7 +299,7 @@ def test_environment_of_the_named_interpreter_is_kept(checkout):
     assert (checkout / ".venv/marker").exists()
 
 
-@pytest.mark.parametrize("change", ["another interpreter", "removed interpreter", "moved checkout"])
+@pytest.mark.parametrize("change", ["another interpreter", *long_cases("removed interpreter", "moved checkout")])
 def test_stale_environment_is_replaced(checkout, change):
     python = checkout / ".venv/bin/python"
     if change == "moved checkout":
@@ -313,6 +314,7 @@ def test_stale_environment_is_replaced(checkout, change):
     assert run(checkout / ".venv/bin/pip", "--version").returncode == 0
 
 
+@pytest.mark.long
 def test_environment_without_pip_is_kept(checkout):
     for path in (*checkout.glob(".venv/lib/*/site-packages/pip*"), *checkout.glob(".venv/bin/pip*")):
         path.rename(checkout / path.name.replace("pip", f"removed-from-{path.parent.name}"))
@@ -321,6 +323,7 @@ def test_environment_without_pip_is_kept(checkout):
     assert (checkout / ".venv/bin/pip").exists()
 
 
+@pytest.mark.long
 def test_only_the_link_to_an_environment_elsewhere_is_replaced(checkout):
     elsewhere = (checkout / ".venv").rename(checkout.with_name("elsewhere"))
     (checkout / ".venv").symlink_to(elsewhere)

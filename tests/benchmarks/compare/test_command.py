@@ -63,6 +63,7 @@ def _check(readings: dict[str, float]) -> None:
         assert readings["bytes"] / readings["packets"] > 28  # an IP and a UDP header
 
 
+@pytest.mark.long
 @pytest.mark.end_to_end
 @LINUX
 def test_compare_shoal_alone(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:

@@ -12,10 +12,13 @@ from tests.shoal.monitoring.outages import OUTAGES, Alert, Outage
 from tests.shoal.monitoring.scraper import CLUSTER_LABEL, STEP_S
 from tests.shoal.monitoring.simulated_site import SLACK_S, WARM_UP_S, record
 from tests.support import ROOT, programs
+from tests.support.effort import long_except
 from tools.pages.metrics_page import RULES
 
 pytestmark = pytest.mark.slow
 
+PROMTOOLS = ("promtool", "promtool-2.42")
+THOROUGH_IN_CI = 2
 EVALUATION_S = 15
 FIRING = 'ALERTS{alertstate="firing"}'
 
@@ -51,8 +54,15 @@ def promtool_test(outage: Outage, interval_s: int, inputs: list[dict[str, str]])
     return {"interval": f"{STEP_S}s", "input_series": inputs, "promql_expr_test": checks}
 
 
-def replay(directory, outage, rule_files):
-    promtools = find_program("promtool"), find_program("promtool-2.42")
+def cases(outages):
+    """Replay each outage once in CI, since promtool takes seconds. A thorough case adds the old program and rules."""
+    thorough = [(name, True) for name in outages]
+    quick = [(name, False) for name in list(outages)[THOROUGH_IN_CI:]]
+    return [*long_except(thorough, *thorough[:THOROUGH_IN_CI]), *quick]
+
+
+def replay(directory, outage, rule_files, is_thorough):
+    promtools = [find_program(name) for name in (PROMTOOLS if is_thorough else PROMTOOLS[:1])]
     tests = [promtool_test(outage, interval_s, inputs) for interval_s, inputs in record(outage, rule_files).items()]
     path = directory / "test.yml"
     for rules, promtool in product(rule_files, promtools):
@@ -62,19 +72,19 @@ def replay(directory, outage, rule_files):
         assert tested.returncode == 0, f"{promtool} {rules}\n{tested.stdout}{tested.stderr}"
 
 
-@pytest.mark.parametrize("name", OUTAGES)
-def test_outage_raises_its_alerts_and_no_other(tmp_path, name):
+@pytest.mark.parametrize(("name", "is_thorough"), cases(OUTAGES))
+def test_outage_raises_its_alerts_and_no_other(tmp_path, name, is_thorough):
     """The rules of the previous release must raise the same, because users upgrade their agents first."""
     rule_files = [RULES]
     release = previous_release()
-    if is_in_history(release):
+    if is_thorough and is_in_history(release):
         shown = programs.run("git", "show", f"{commit_of(release)}:shoal/monitoring/alerts.yml", cwd=ROOT)
         if shown.stdout != RULES.read_text():
             rule_files.append(tmp_path / f"{release}.yml")
             rule_files[-1].write_text(shown.stdout)
-    replay(tmp_path, OUTAGES[name], rule_files)
+    replay(tmp_path, OUTAGES[name], rule_files, is_thorough)
 
 
-@pytest.mark.parametrize("name", ELASTIC_OUTAGES)
-def test_elastic_fleet_raises_its_alerts_and_no_other(tmp_path, name):
-    replay(tmp_path, ELASTIC_OUTAGES[name], [RULES])
+@pytest.mark.parametrize(("name", "is_thorough"), cases(ELASTIC_OUTAGES))
+def test_elastic_fleet_raises_its_alerts_and_no_other(tmp_path, name, is_thorough):
+    replay(tmp_path, ELASTIC_OUTAGES[name], [RULES], is_thorough)

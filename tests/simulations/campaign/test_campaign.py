@@ -39,6 +39,7 @@ def alone() -> tuple[list[Result], str]:
         return carry_out(pool)
 
 
+@pytest.mark.long
 @pytest.mark.end_to_end
 def test_campaign_has_the_same_results_with_two_jobs(alone: tuple[list[Result], str]) -> None:
     with open_pool(2) as pool:

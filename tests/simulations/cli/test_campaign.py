@@ -176,7 +176,7 @@ def test_campaign_and_report_print_one_line_usage_errors(line: str, sentence: st
     assert (result.exit_code, result.output) == (2, f"simulations: {sentence}\n")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_report_reads_saved_results_or_runs_a_campaign(tmp_path: Path) -> None:
     pytest.importorskip("matplotlib", reason="the report draws with matplotlib, an optional extra")
     results, page = tmp_path / "results.jsonl", tmp_path / "page.html"
@@ -190,6 +190,7 @@ def test_report_reads_saved_results_or_runs_a_campaign(tmp_path: Path) -> None:
     assert "<h1>Crashes</h1>" in page.read_text()
 
 
+@pytest.mark.long
 @pytest.mark.end_to_end
 def test_interrupted_campaign_prints_partial_results(tmp_path: Path) -> None:
     """Ctrl-C stops the workers, leaves only complete lines in the file, and exits with 130."""

@@ -40,7 +40,7 @@ def test_table_of_few_cells_has_a_wide_interval() -> None:
     assert rows[1].healthy_interval == (0.0, 1.0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_command_prints_a_table_and_json(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cli, "thin_ladder", lambda repetitions: [Cell(4, 2_048, 256, 0)])
     monkeypatch.setattr(cli, "CONFIGURATIONS", cli.CONFIGURATIONS[:2])

@@ -23,6 +23,7 @@ from shoal.protocol.license.signing_key import SigningKey, format_public_key
 from shoal.protocol.ulid import parse_ulid
 from shoal.protocol.wire.key_change import KeyStep, derive_key_id
 from shoal.simulations.operations import simulated
+from tests.support.effort import long_except
 
 OPERATOR = SigningKey.generate(Random(1).randbytes)
 NEXT_OPERATOR = SigningKey.generate(Random(2).randbytes)
@@ -251,10 +252,14 @@ LOST = {(kind, "valid", lost_database) for kind in LOCAL}
 LOST |= {(JoinToken, "valid", restore), (JoinToken, "valid", older_restore)}
 REVIVED = {(kind, "revoked", older_restore) for kind in [AdminToken, LocalToken, DashboardToken]}
 
+ROWS = [(kind, state, mishap) for kind, state in STATES for mishap in MISHAPS]
+# CI tries every revocation with every mishap, the two mishaps that threaten the other states most, and the exceptions.
+IN_CI = {("valid", restart), ("valid", lost_database), ("expired", restart), ("expired", clock_jump)}
+QUICK_ROWS = [row for row in ROWS if row[1] == "revoked" or row[1:] in IN_CI or row in LOST]
+
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mishap", MISHAPS)
-@pytest.mark.parametrize(("kind", "state"), STATES)
+@pytest.mark.parametrize(("kind", "state", "mishap"), long_except(ROWS, *QUICK_ROWS))
 @simulated()
 async def test_credential_fails_closed(cluster, kind, state, mishap):
     n1 = await cluster.add(

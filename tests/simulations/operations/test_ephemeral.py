@@ -5,6 +5,7 @@ import trio
 
 from shoal.simulations.operations import simulated
 from tests.simulations.operations.fleet import FORGOTTEN_S, VERDICT_S, add_ephemeral, findings
+from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +29,7 @@ async def test_failure_is_reported_but_degrades_nothing_and_is_forgotten(cluster
     assert await findings(cluster) == []
 
 
-@pytest.mark.parametrize("count", [1, 2])
+@pytest.mark.parametrize("count", [*long_cases(1), 2])
 @simulated(nodes=3)
 async def test_last_instance_stays_lost_through_the_replacement_of_every_host(cluster, count):
     old = cluster.machines[:]

@@ -20,6 +20,7 @@ def stored_age_ends_at_the_join(patch):
     patch(MemberList, "_store_when_settled", lambda *_: None)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("plant", "seed"), [(issuer_is_a_newcomer_to_itself, 21), (stored_age_ends_at_the_join, 61)])
 def test_generated_history_fails_only_with_the_defect(monkeypatch, plant, seed):
     history = replace(generate(seed), has_drill=False)

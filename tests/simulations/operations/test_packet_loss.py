@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from shoal.simulations.operations import simulate, simulated
+from tests.support.effort import long_cases
 
 pytestmark = pytest.mark.slow
 
@@ -71,7 +72,7 @@ def test_slight_loss_and_restarts_are_not_reported(size):
     simulate(script, size)
 
 
-@pytest.mark.parametrize(("size", "share"), [(3, 0.2), (8, 0.2), (5, 0.4)])
+@pytest.mark.parametrize(("size", "share"), [(3, 0.2), *long_cases((8, 0.2)), (5, 0.4)])
 def test_no_host_is_blamed_when_all_lose_packets(size, share):
     async def script(cluster):
         cluster.links.loss = share

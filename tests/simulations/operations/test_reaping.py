@@ -7,6 +7,7 @@ import trio
 
 from shoal.simulations.operations import simulate, simulated
 from shoal.simulations.operations.machine import own_service
+from tests.support.effort import long_cases
 
 
 @pytest.mark.slow
@@ -59,7 +60,7 @@ async def test_member_that_is_dead_for_longer_than_a_nodes_reap_after_is_never_a
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("profile", ["lan", "wan"])
+@pytest.mark.parametrize("profile", ["lan", *long_cases("wan")])
 def test_long_split_heals_although_reap_after_differs(profile):
     async def script(cluster):
         n1, n2, dead = cluster.machines

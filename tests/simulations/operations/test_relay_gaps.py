@@ -61,7 +61,7 @@ def test_a_gap_that_a_dead_root_left_is_filled_by_the_owner(size, position):
 
 
 @pytest.mark.parametrize(
-    ("seed", "change"), [(1, "fail-check r4"), (6, "fail-check r4"), (3_145_405, "enter-maintenance n1")]
+    ("seed", "change"), [*long_cases((1, "fail-check r4")), (6, "fail-check r4"), (3_145_405, "enter-maintenance n1")]
 )
 def test_the_last_change_that_a_dead_root_lost_arrives_in_time(seed, change):
     history = History.parse(f"lan 9; register r4; wait 12; cut r1 r2; {change}; wait 0.17; lose r1; wait 25")
@@ -75,7 +75,7 @@ def test_a_change_arrives_in_time_if_two_relays_die_just_after_each_other(seed):
     assert not HistoryTrial.of(seed, history).run().violations
 
 
-@pytest.mark.parametrize(("profile", "delay_s", "limit_s"), [("lan", 0.15, 1.5), ("wan", 0.4, 3.75)])
+@pytest.mark.parametrize(("profile", "delay_s", "limit_s"), [("lan", 0.15, 1.5), *long_cases(("wan", 0.4, 3.75))])
 @pytest.mark.parametrize("how", ["lose", "crash", "pause", "stop"])
 def test_a_change_needs_no_sync_if_the_root_ends_before_it_has_replaced_a_dead_head(
     monkeypatch, how, profile, delay_s, limit_s
