@@ -57,6 +57,7 @@ async def test_key_in_the_path_is_masked(path, key):
     "path",
     [
         *("/health", "/api/v1/status", "/_cluster/health", "/-/healthy", "/actuator/health/readiness"),
+        *("/primary", "/replica", "/master", "/leader", "/standby-leader", "/read-only", "/read-write"),
         *("/healthcheck.php", "/Health-Check", "/auth/health/", "/__heartbeat__"),
     ],
 )
