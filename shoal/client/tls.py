@@ -121,25 +121,28 @@ def explain_handshake(url: str, error: ssl.SSLError, *, has_certificate: bool = 
 
 
 def _explain_alert(error: ssl.SSLError, *, has_certificate: bool) -> str:
-    """Explain the server's TLS alert. A server that sent something else does not speak TLS."""
-    if isinstance(error, ssl.SSLEOFError):  # advice to use http:// could send a token to a TLS listener in cleartext
+    """Explain a failed handshake, by the server's TLS alert if it sent one."""
+    if isinstance(error, ssl.SSLEOFError):
         return "closed the connection during the TLS handshake: check the port, and that the agent has its certificate"
-    _, is_alert, alert = (error.reason or "").partition("ALERT_")
+    reason = error.reason or "UNKNOWN_ERROR"
+    if reason == "TLSV1_UNRECOGNIZED_NAME":  # an alert, although OpenSSL's name does not say so
+        return "has no certificate for this address: connect with a name that it serves"
+    _, is_alert, alert = reason.partition("ALERT_")
     if not is_alert:
-        return "does not speak TLS: use http:// instead of https://"
+        return f"failed the TLS handshake: {reason.replace('_', ' ').lower()}"
     if not has_certificate and alert == "HANDSHAKE_FAILURE":  # TLS 1.2 has no specific alert for this
         return _ASKS_FOR_CERTIFICATE
     what = "the client certificate" if has_certificate else "the TLS handshake"
     return _REFUSALS.get(alert, f"rejected {what}: {alert.replace('_', ' ').lower()}")
 
 
-def speaks_tls(host: str, port: int) -> bool:
-    """Return whether a server is known to speak TLS. This is for explaining an error: False proves nothing."""
+def speaks_tls(host: str, port: int) -> bool | None:
+    """Return whether a server responds to a handshake in TLS, or None if it does not respond."""
     try:
         with create_connection((host, port), PEEK_TIMEOUT_S) as connection:
             return responds_with_tls(connection)
     except OSError, ValueError:
-        return False
+        return None
 
 
 def responds_with_tls(connection: socket) -> bool:

@@ -1,4 +1,4 @@
-"""What crosses the network when another machine's address has no scheme."""
+"""What crosses the network when another machine's address has no scheme, or the wrong one."""
 
 import asyncio
 import socket
@@ -43,6 +43,7 @@ class Listener:
     def __init__(self, on_handshake):
         self.on_handshake = on_handshake
         self.address = ""
+        self.handshake_count = 0
         self.cleartext = b""
         self.decrypted = b""
 
@@ -51,6 +52,7 @@ class Listener:
             while True:
                 with server.accept()[0] as connection, suppress(OSError):
                     if connection.recv(1, socket.MSG_PEEK) == HANDSHAKE:
+                        self.handshake_count += 1
                         self.on_handshake(self, connection)
                     else:
                         self.cleartext += respond(connection)
@@ -66,9 +68,13 @@ def respond(connection):
     return received
 
 
-def tls(pair, *, asks_clients=False):
+def tls(pair, *, asks_clients=False, only_name=None):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*pair)
+    if only_name:
+        context.sni_callback = lambda _, name, __: (
+            None if name == only_name else ssl.ALERT_DESCRIPTION_UNRECOGNIZED_NAME
+        )
     if asks_clients:
         context.verify_mode = ssl.CERT_REQUIRED
         context.load_verify_locations(pair[0])
@@ -101,6 +107,11 @@ def stay_silent(_, connection):
 def alert(_, connection):
     connection.recv(65_536)
     connection.sendall(bytes([21, 3, 3, 0, 2, 2, 40]))
+
+
+def malformed_handshake(_, connection):
+    connection.recv(65_536)
+    connection.sendall(bytes([22, 3, 3, 0, 4, 99, 0, 0, 0]))
 
 
 @contextmanager
@@ -169,12 +180,19 @@ def test_unverified_tls_listener_gets_nothing(pair, host, kind):
 
 
 @pytest.mark.parametrize("has_ca", [False, True])
-@pytest.mark.parametrize("on_handshake", [hang_up, reset, stay_silent, alert])
+@pytest.mark.parametrize("on_handshake", [hang_up, reset, stay_silent, alert, malformed_handshake])
 def test_failed_handshake_never_leads_to_cleartext(pair, on_handshake, has_ca):
     with listen(on_handshake) as agent, pytest.raises(UnreachableError) as raised:
         Client(agent.address, SECRET, 0.1, pair[0] if has_ca else None).get("/x")
     assert agent.cleartext == b""
     assert "use http://" not in str(raised.value)
+
+
+def test_proxy_that_serves_only_its_names_is_not_taken_for_plain_http(pair):
+    with listen(tls(pair, only_name="agent.test")) as proxy:
+        with pytest.raises(UnreachableError, match="connect with a name that it serves"):
+            Client(f"https://{proxy.address}", SECRET, ca_file=pair[0]).get("/x")
+        assert Client(f"https://{proxy.address.replace(IPV4, 'agent.test')}", SECRET, ca_file=pair[0]).get("/x") == {}
 
 
 def test_client_notices_that_its_agent_has_turned_tls_on(pair):
@@ -203,9 +221,38 @@ def test_plain_agent_gets_the_token(host):
     assert f"Host: {agent.address}".encode() in agent.cleartext
 
 
-def test_explicit_http_is_obeyed(pair):
-    with listen(stay_silent) as agent:
-        assert Client(f"http://{agent.address}", SECRET, ca_file=pair[0]).get("/x") == {}
+@pytest.mark.parametrize("host", HOSTS)
+@pytest.mark.parametrize("kind", ["token", "stream", "async"])
+def test_explicit_http_sends_no_token_to_a_tls_port(pair, host, kind):
+    with listen(tls(pair), host) as agent, pytest.raises(UnreachableError, match="speaks TLS: use https://"):
+        REQUESTS[kind](f"http://{agent.address}")
+    assert agent.cleartext == agent.decrypted == b""
+
+
+def test_explicit_http_is_tested_until_a_token_may_be_sent(pair):
+    with listen(tls(pair)) as agent:
+        client = Client(f"http://{agent.address}")
+        assert (client.get("/x"), agent.handshake_count) == ({}, 0)
+        client.token = SECRET
+        for _ in range(2):
+            with pytest.raises(UnreachableError, match="speaks TLS"):
+                client.get("/x")
+    assert SECRET.encode() not in agent.cleartext
+
+
+@pytest.mark.parametrize("on_handshake", [plain, hang_up, reset, pytest.param(stay_silent, marks=pytest.mark.slow)])
+def test_explicit_http_is_obeyed_after_one_test(pair, on_handshake):
+    with listen(on_handshake) as proxy:
+        client = Client(f"http://{proxy.address}", SECRET, 4.0, pair[0])
+        assert client.get("/x") == client.get("/x") == {}
+    assert (proxy.handshake_count, proxy.cleartext.count(SECRET.encode())) == (1, 2)
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "myself.test"])
+def test_explicit_http_on_loopback_is_not_tested(host):
+    with listen(plain, host) as agent:
+        assert Client(f"http://{agent.address}", SECRET).get("/x") == {}
+    assert agent.handshake_count == 0
 
 
 @pytest.mark.parametrize("has_ca", [False, True])
