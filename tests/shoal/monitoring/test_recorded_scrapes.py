@@ -1,6 +1,7 @@
 """Replays the scrapes of simulated outages through the shipped rules, in the newest and the oldest promtool."""
 
 import json
+import os
 from itertools import product
 
 import pytest
@@ -19,6 +20,8 @@ pytestmark = pytest.mark.slow
 
 PROMTOOLS = ("promtool", "promtool-2.42")
 THOROUGH_IN_CI = 2
+RARE_GARBAGE_COLLECTION = {"GOGC": "400"}
+"""It saves a quarter of promtool's CPU time."""
 EVALUATION_S = 15
 FIRING = 'ALERTS{alertstate="firing"}'
 
@@ -68,7 +71,7 @@ def replay(directory, outage, rule_files, is_thorough):
     for rules, promtool in product(rule_files, promtools):
         suite = {"rule_files": [str(rules)], "evaluation_interval": f"{EVALUATION_S}s", "tests": tests}
         path.write_text(json.dumps(suite))
-        tested = programs.run(promtool, "test", "rules", path)
+        tested = programs.run(promtool, "test", "rules", path, env=os.environ | RARE_GARBAGE_COLLECTION)
         assert tested.returncode == 0, f"{promtool} {rules}\n{tested.stdout}{tested.stderr}"
 
 
